@@ -16,6 +16,10 @@ type grammar struct {
 	Import importCmd `cmd:"" help:"Copy buckets of another store, or a folder, to this one."`
 	Backup backupCmd `cmd:"" help:"Keep keys, buckets with their settings, and the layout in a file."`
 
+	Console  consoleCmd  `cmd:"" help:"Print a link that signs in to the console, once."`
+	Traffic  trafficCmd  `cmd:"" help:"Count the requests to this node in the last hour."`
+	Refusals refusalsCmd `cmd:"" help:"List the latest requests that this node refused."`
+
 	Bucket struct {
 		List        bucketListCmd        `cmd:"" help:"List buckets."`
 		Create      bucketCreateCmd      `cmd:"" help:"Create a bucket."`

@@ -110,15 +110,16 @@ func (a *app) start(loaded *config.Loaded, dev bool) (*daemon.Daemon, error) {
 	}
 	usual("k2v.listen", config.K2VPort, &c.K2V.Listen)
 	usual("web.listen", config.WebPort, &c.Web.Listen)
+	usual("admin.listen", config.AdminPort, &c.Admin.Listen)
 	return daemon.Start(a.ctx, daemon.Options{Config: c, Dev: dev, Version: Version(), Log: a.Err,
 		Joined: func() error { return a.keep(loaded) }})
 }
 
 // welcome prints how to use a --dev store.
 func (a *app) welcome(d *daemon.Daemon, c config.Config) {
-	env := a.program() + " env"
+	data := ""
 	if filepath.Clean(c.Data.Folder) != config.DefaultFolder {
-		env += " --data " + shellWord(c.Data.Folder)
+		data = " --data " + shellWord(c.Data.Folder)
 	}
 	a.printf(`granary is ready: a store to try things out, in %s
 
@@ -128,13 +129,15 @@ func (a *app) welcome(d *daemon.Daemon, c config.Config) {
   bucket     %s
   k2v        %s
   web sites  %s
+  console    %s prints a link
 
 In another shell, for the aws CLI and SDKs (this sets the secret too):
 
   eval "$(%s)"
 
 Ctrl-C stops it; the data stays.
-`, c.Data.Folder, d.S3URL(), d.Dev().KeyID, c.S3.Region, daemon.DevBucket, d.K2VURL(), d.WebURL(), env)
+`, c.Data.Folder, d.S3URL(), d.Dev().KeyID, c.S3.Region, daemon.DevBucket, d.K2VURL(), d.WebURL(),
+		a.program()+" console"+data, a.program()+" env"+data)
 }
 
 type initCmd struct {
@@ -255,7 +258,11 @@ func (a *app) member(s settings, token *membership.Token,
 		if err != nil {
 			return err
 		}
-		return a.joined(a.awaitLayout(server, now))
+		if err := a.joined(a.awaitLayout(server, now)); err != nil || a.JSON || now.Console.URL == "" {
+			return err
+		}
+		a.printf("\n")
+		return a.signInLink(server, "keys") // not below, where the output may be the log of a service
 	}
 	if !errors.Is(err, errNoServer) {
 		return err

@@ -133,9 +133,14 @@ type Authority struct {
 // WebPort is the port at which a --dev store serves web sites.
 const WebPort = "3902"
 
+// AdminPort is the usual port of the admin API and the console.
+const AdminPort = "3903"
+
 // Admin is the listener of the admin API beside the socket in the data folder.
 type Admin struct {
 	Listen  string // empty: only the socket
+	URL     string // of the console, for browsers; empty: that of Listen
+	S3URL   string // of S3, for the console; empty: that of S3.Listen
 	TLSCert string
 	TLSKey  string
 }

@@ -153,9 +153,13 @@ func (c *Config) keys() []key {
 			"Root certificates of your own authority, in PEM. Empty: the system's."},
 
 		{"admin.listen", &c.Admin.Listen,
-			"Address of the admin API over TCP, also for /livez, /readyz and /metrics.\n" +
+			"Address of the console and the admin API, also for /livez, /readyz and /metrics.\n" +
 				"Empty: only the socket. Beyond loopback it needs a certificate. Programs need\n" +
 				"a token: granary token create."},
+		{"admin.url", &c.Admin.URL,
+			"Where browsers reach the console: \"https://paris.example.org:3903\". Empty: at\nadmin.listen."},
+		{"admin.s3_url", &c.Admin.S3URL,
+			"Where these browsers reach S3 of this node. Empty: at s3.listen."},
 		{"admin.tls_cert", &c.Admin.TLSCert,
 			"Certificate chain in PEM."},
 		{"admin.tls_key", &c.Admin.TLSKey,

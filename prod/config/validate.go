@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -170,7 +171,23 @@ func (l *loader) validateAudit(a Audit) {
 	}
 }
 
+// originForm matches the origin of a URL, or nothing.
+var originForm = regexp.MustCompile(`^(https?://[a-z0-9.-]+(:[0-9]{1,5})?)?$`)
+
+func checkOrigin(url string) error {
+	if !originForm.MatchString(url) {
+		return fmt.Errorf("%.80q: want https://host or https://host:port, in lower case, without a path", url)
+	}
+	return nil
+}
+
 func (l *loader) validateAdmin(a Admin) {
+	l.check("admin.url", checkOrigin(a.URL))
+	l.check("admin.s3_url", checkOrigin(a.S3URL))
+	if a.URL != "" && strings.TrimSuffix(a.URL, ":443") == strings.TrimSuffix(a.S3URL, ":443") {
+		l.fault(l.where("admin.url"), "admin.url: %s is also admin.s3_url; the console needs a name or a "+
+			"port of its own, at which no objects are served", a.URL)
+	}
 	l.check("admin.listen", checkAddr(a.Listen, true))
 	l.checkPair("admin", a.TLSCert, a.TLSKey)
 	if a.Listen != "" && !a.TLS() && !IsLoopback(a.Listen) {

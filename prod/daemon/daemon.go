@@ -17,6 +17,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/audit"
+	"granary/core/api/console"
 	"granary/core/auth"
 	"granary/core/fair"
 	"granary/core/node"
@@ -75,7 +76,7 @@ type Daemon struct {
 	servers   []*http.Server
 
 	audit    *telemetry.Audit // nil: none
-	noted    audit.Sink       // writes into audit
+	recent   *audit.Recent
 	stopping atomic.Bool
 	failed   chan error
 	stop     sync.Once
@@ -138,6 +139,7 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 		return err
 	}
 	d.env = sched.New(tcp.IDOf(identity), sched.Options{Logger: d.log, Meter: d.meter, Fatal: d.broken})
+	d.recent = audit.NewRecent(d.env)
 	peers := tcp.Config{Identity: identity, Advertise: "none", Log: d.log, Meter: d.meter}
 	if !d.opts.Dev {
 		peers.Listen, peers.Advertise = c.PeerListen(), c.Peers.Advertise
@@ -267,10 +269,11 @@ func (d *Daemon) serve() {
 		Facts: d.facts, Ready: d.ready, Jobs: d.node.Jobs(), Blocks: d.node.Blocks(),
 		Rows: d.node.Tables(), Garbage: d.node.Objects().Garbage, Objects: d.node.Objects(),
 		Usage: d.node.Quotas(), Joined: d.opts.Joined, Webhooks: d.node.Notify(),
-		Copies: d.node.Copier(), Metrics: d.meter.Handler(), Audit: d.noted})
+		Copies: d.node.Copier(), Metrics: d.meter.Handler(), Audit: d.noted,
+		Recent: d.recent, Console: d.console()})
 	d.gauges()
 	limits := d.opts.Config.S3
-	d.serveAt(d.listeners.s3, d.server("S3", d.node.S3(), limits))
+	d.serveAt(d.listeners.s3, d.server("S3", d.s3(), limits))
 	if d.listeners.k2v != nil {
 		d.serveAt(d.listeners.k2v, d.server("K2V", d.node.K2V(), limits))
 	}
@@ -278,7 +281,7 @@ func (d *Daemon) serve() {
 	limits.HeaderMax = 64 << 10
 	d.serveAt(d.listeners.socket, d.server("admin", h.Trusted(), limits))
 	if d.listeners.admin != nil {
-		d.serveAt(d.listeners.admin, d.server("admin", h.Guarded(), limits))
+		d.serveAt(d.listeners.admin, d.server("admin", console.Pages(h.Console.S3, h.Guarded()), limits))
 	}
 }
 
@@ -295,9 +298,7 @@ func (d *Daemon) openAudit() (err error) {
 	if d.opts.Config.Audit.File == "" {
 		return nil
 	}
-	if d.audit, err = telemetry.OpenAudit(d.opts.Config.Audit, d.log); err == nil {
-		d.noted = d.audit.Write
-	}
+	d.audit, err = telemetry.OpenAudit(d.opts.Config.Audit, d.log)
 	return err
 }
 

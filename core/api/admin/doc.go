@@ -21,6 +21,11 @@
 //	POST   /v1/blocks/mark-lost        marks blocks lost that no member has
 //	GET    /v1/nodes                   POST issues a join token; DELETE /v1/nodes/{node} removes one
 //	GET    /v1/tokens                  POST creates a token of this API; DELETE /v1/tokens/{name} revokes it
+//	POST   /v1/sessions                makes a link that signs in to the console; DELETE ends all sessions
+//	POST   /v1/session                 exchanges a link's code for a session; GET shows it, DELETE ends it
+//	GET    /v1/bucket-search           a page of buckets with their usage; ?text=PART&key=ID&from=NEXT
+//	GET    /v1/buckets/{name}/presign  a presigned URL; ?op=get&object=NAME&key=ID&seconds=60
+//	GET    /v1/traffic  /v1/refusals   the node's requests of the last hour; its latest refusals
 //	POST   /v1/init  /v1/join          found a cluster, or become a member of one
 //	GET    /livez  /readyz  /metrics   for machines
 //
@@ -30,6 +35,7 @@
 //     only its owner can open. [Handler.Guarded] is for all other listeners. It needs a bearer token with the
 //     [Scope] of the route, except for /livez and /readyz, and for /metrics to programs of the same machine.
 //     A token for more than reading is checked like an access key: a node that is cut off accepts none.
+//     A session of the console is a token that only this node knows. It works without the others.
 //  2. A failed request is answered with an [Error]: a stable code, a message and, if possible, what to do
 //     next. Nothing was changed, unless the code is outcome_unknown.
 //  3. A body is at most BodyMax bytes of JSON without unknown fields.

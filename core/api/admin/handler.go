@@ -19,6 +19,8 @@ type Handler struct {
 	Config
 	mux    *http.ServeMux
 	scopes map[string]Scope // of routes, by pattern
+
+	sessions sessions
 }
 
 // New returns a Handler. It panics if a required field is not set.
@@ -33,7 +35,12 @@ func New(c Config) *Handler {
 	if h.Garbage == nil {
 		h.Garbage = func() int64 { return 0 }
 	}
+	if h.Recent == nil {
+		h.Recent = audit.NewRecent(c.Env)
+	}
+	h.sessions = sessions{env: c.Env, lock: c.Env.NewLock()}
 	h.routes()
+	h.consoleRoutes()
 	return h
 }
 
@@ -115,12 +122,12 @@ func (h *Handler) routes() {
 	route(h, ScopeAdmin, "POST /v1/join", h.join)
 }
 
-// note tells the audit of a request.
-func (h *Handler) note(r *http.Request, verified bool, status int) {
+// note tells the audit of a request. e is nil if it succeeded.
+func (h *Handler) note(r *http.Request, verified bool, e *Error) {
 	if h.Audit != nil {
-		token, _ := r.Context().Value(bearer{}).(string)
-		h.Audit(audit.Entry{API: "admin", From: cmp.Or(r.RemoteAddr, "@"), Key: token, Verified: verified,
-			Operation: r.Method + " " + r.URL.RequestURI(), Status: status})
+		e = cmp.Or(e, &Error{Status: http.StatusOK})
+		h.Audit(audit.Entry{API: "admin", From: cmp.Or(r.RemoteAddr, "@"), Key: bearerOf(r).Name,
+			Verified: verified, Operation: r.Method + " " + r.URL.RequestURI(), Status: e.Status, Error: e.Code})
 	}
 }
 
@@ -170,12 +177,12 @@ func route[In, Out any](h *Handler, needed Scope, pattern string, f func(request
 			return err
 		})
 		if err == nil {
-			h.note(r, true, http.StatusOK)
+			h.note(r, true, nil)
 			answer(w, out, nil)
 			return
 		}
 		e := refusal(err)
-		h.note(r, true, e.Status)
+		h.note(r, true, e)
 		if e.Status >= http.StatusInternalServerError {
 			h.Env.Warn("admin request failed", "method", r.Method, "path", r.URL.Path, "code", e.Code,
 				"err", err)

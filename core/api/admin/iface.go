@@ -66,6 +66,8 @@ type Cluster interface {
 type Buckets interface {
 	// All lists the buckets, ordered by name.
 	All() ([]bucket.Bucket, error)
+	// Search lists some of them.
+	Search(bucket.Search) ([]bucket.Bucket, error)
 	// ByName finds a bucket.
 	ByName(context.Context, string) (bucket.Bucket, error)
 	// Create creates a bucket whose owner gets all permissions.
@@ -191,6 +193,10 @@ type Config struct {
 	Jobs *job.Registry
 	// Audit takes an entry for each request but those for machines; nil: nobody does.
 	Audit audit.Sink
+	// Recent has the latest requests of all endpoints. Nil: there are none.
+	Recent *audit.Recent
+	// Console says where browsers reach the node. Without a URL no console is served.
+	Console Console
 	// Metrics serves /metrics. Nil: 404.
 	Metrics http.Handler
 }

@@ -50,34 +50,59 @@ func (h *Handler) Guarded() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, pattern := h.mux.Handler(r)
 		token, err := h.admit(r, cmp.Or(h.scopes[pattern], ScopeAdmin))
-		r = r.WithContext(context.WithValue(r.Context(), bearer{}, token.Name))
-		if err == nil {
-			h.mux.ServeHTTP(w, r)
+		if r = withBearer(r, token); err != nil {
+			h.refuse(w, r, refusal(err))
 			return
 		}
-		e := refusal(err)
-		h.note(r, token.Name != "", e.Status)
-		if e.Status == http.StatusUnauthorized {
-			w.Header().Set("WWW-Authenticate", "Bearer")
-		}
-		answer(w, nil, e)
+		h.mux.ServeHTTP(w, r)
 	})
 }
 
-// bearer is the key of the token's name in the context of a request.
+// refuse answers a request that was not admitted.
+func (h *Handler) refuse(w http.ResponseWriter, r *http.Request, e *Error) {
+	h.note(r, bearerOf(r).Name != "", e)
+	if e.Status == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	}
+	answer(w, nil, e)
+}
+
+// bearer is the key of the token in the context of a request.
 type bearer struct{}
+
+func withBearer(r *http.Request, t bucket.Token) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), bearer{}, t))
+}
+
+// bearerOf returns the token that admitted a request; the zero one if it needed none.
+func bearerOf(r *http.Request) bucket.Token {
+	t, _ := r.Context().Value(bearer{}).(bucket.Token)
+	return t
+}
+
+// secretOf returns the bearer token that a request claims; empty if none.
+func secretOf(r *http.Request) string {
+	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if !strings.EqualFold(scheme, "Bearer") {
+		return ""
+	}
+	return secret
+}
 
 // admit finds the token of a request, and compares its scope with the needed one.
 func (h *Handler) admit(r *http.Request, needed Scope) (t bucket.Token, err error) {
 	if needed == ScopeNone || needed == ScopeMetrics && local(r) {
 		return t, nil
 	}
-	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if !strings.EqualFold(scheme, "Bearer") {
+	secret := secretOf(r)
+	if secret == "" {
 		return t, errToken()
 	}
-	t, err = h.Buckets.Token(secret)
-	if err == nil && needed > ScopeRead { // it may have been deleted at another node
+	t, isSession := h.sessions.find(secret, false)
+	if !isSession {
+		t, err = h.Buckets.Token(secret)
+	}
+	if !isSession && err == nil && needed > ScopeRead { // it may have been deleted at another node
 		if err = h.Buckets.Fresh(r.Context()); err == nil {
 			t, err = h.Buckets.Token(secret)
 		}

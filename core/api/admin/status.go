@@ -18,7 +18,7 @@ func (h *Handler) status(r request, _ none) (Status, error) {
 		scheme = "https"
 	}
 	s := Status{
-		Version: f.Version, Dev: f.Dev, Ready: true,
+		Version: f.Version, Dev: f.Dev, Ready: true, Console: h.Console,
 		Node: Self{ID: h.Env.Self().String(), Name: f.Name, UptimeSeconds: f.Uptime.Seconds(),
 			PeersListen: f.PeersListen, PeersAddress: f.PeersAdvertise},
 		Web: f.Web, S3: S3{Endpoint: scheme + "://" + f.S3Listen, Region: f.S3Region, Domains: f.S3Domains},
@@ -52,7 +52,7 @@ func (h *Handler) status(r request, _ none) (Status, error) {
 	}
 	if err := h.Ready(); err != nil {
 		s.Ready, s.Missing = false, err.Error()
-	} else {
+	} else if !r.http.URL.Query().Has("brief") { // it asks the replicas of every bucket
 		s.Stored = h.stored(r.ctx)
 	}
 	if len(c.ID) > 0 {

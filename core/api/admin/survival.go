@@ -29,7 +29,14 @@ func (h *Handler) survival(f Facts, c membership.Status) (*Survival, error) {
 		return &Survival{Text: "not known yet; still connecting with " + listNames(names)}, nil
 	}
 	survey := c.Needs.Survey()
-	s := &Survival{Loss: string(survey.Survives()), Text: survey.Text(nodeNamer(c))}
+	s := &Survival{Loss: string(survey.Survives()), Text: survey.Text(nodeNamer(c)), Stopped: !survey.Now.Nothing()}
+	for _, l := range survey.Losses {
+		if l.Node.IsZero() {
+			s.NeededZones = append(s.NeededZones, string(l.Zone))
+		} else {
+			s.NeededNodes = append(s.NeededNodes, l.Node.String())
+		}
+	}
 	all := outage.Effect{Reads: survey.Parts, Writes: survey.Parts, Changes: true}
 	if survey.Now.Reads+survey.Now.Writes == 0 || survey.Now == all {
 		return s, nil

@@ -23,8 +23,9 @@ type Status struct {
 	S3      S3      `json:"s3"`
 	K2V     string  `json:"k2v,omitempty"` // its URL; the region is that of S3
 	Web     string  `json:"web,omitempty"` // URL of a bucket's web site, with BUCKET for its name
+	Console Console `json:"console,omitzero"`
 	Storage Storage `json:"storage"`
-	// Stored is what all buckets hold; absent while S3 is not served.
+	// Stored is what all buckets hold; absent while S3 is not served, and with ?brief.
 	Stored  *Stored `json:"stored,omitempty"`
 	Cluster *Cloud  `json:"cluster,omitempty"` // absent: this node is in no cluster
 	Nodes   []Node  `json:"nodes,omitempty"`
@@ -41,6 +42,11 @@ type Survival struct {
 	Text string `json:"text"`
 	// Buckets are those in which requests have stopped; absent if that is so in all or in none.
 	Buckets []string `json:"buckets,omitempty"`
+	// Stopped says that some requests have stopped already.
+	Stopped bool `json:"stopped,omitempty"`
+	// NeededZones, and NeededNodes by id, are those whose loss alone would stop more.
+	NeededZones []string `json:"needed_zones,omitempty"`
+	NeededNodes []string `json:"needed_nodes,omitempty"`
 }
 
 // StopCheck says whether nodes may stop now without a request failing for it.

@@ -13,6 +13,7 @@ type Entry struct {
 	Bucket    string `json:"bucket,omitempty"`   // its name
 	Object    string `json:"object,omitempty"`   // its key; K2V: the partition key
 	Status    int    `json:"status"`             // of HTTP
+	Error     string `json:"error,omitempty"`    // the code of a refusal by S3 or the admin API
 	Received  int64  `json:"received,omitempty"` // bytes of the request's body
 	Sent      int64  `json:"sent,omitempty"`     // bytes of the answer's body
 }

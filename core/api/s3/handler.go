@@ -145,6 +145,7 @@ type call struct {
 	body    *content // nil unless the request's body is read
 	// received is the body that was read as a document; nil: none was.
 	received *intake.Document
+	refusal  string // the code of the error that was answered
 	admitted func() // ends what the quotas count for the request; nil: nothing
 }
 
@@ -267,7 +268,7 @@ func (c *call) account() {
 // entry is what the audit hears of the request.
 func (c *call) entry() audit.Entry {
 	e := audit.Entry{API: "s3", From: c.http.RemoteAddr, Operation: c.opName,
-		Bucket: c.bucketName, Object: string(c.key), Status: c.status, Sent: c.sent}
+		Bucket: c.bucketName, Object: string(c.key), Status: c.status, Error: c.refusal, Sent: c.sent}
 	e.SignedBy(c.verified.Key, c.signed())
 	if c.body != nil {
 		e.Received = c.body.read

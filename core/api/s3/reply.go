@@ -78,6 +78,7 @@ func (c *call) fail(err error) error {
 		f, begun = &failure{code: &clientGone, cause: err}, true
 	}
 	c.log(f, err, begun)
+	c.refusal = f.name
 	if begun {
 		c.status = f.status
 		return errAborted

@@ -1,0 +1,104 @@
+// Command console serves the console of a simulated cluster on loopback, and prints a link that signs in.
+// Time in the cluster passes only while it answers, so it stays in its state. The scripts beside this file
+// check and time the console in Chromium.
+package main
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/api/console"
+	"granary/sim/world"
+)
+
+func main() {
+	names := strings.Join(slices.Sorted(maps.Keys(scenes)), ", ")
+	scene := flag.String("scene", "healthy", "one of "+names)
+	flag.Parse()
+	if scenes[*scene] == nil {
+		log.Fatalf("-scene %s: want one of %s", *scene, names)
+	}
+	c := scenes[*scene]()
+	pages, s3 := must(net.Listen("tcp", "127.0.0.1:0")), must(net.Listen("tcp", "127.0.0.1:0"))
+	at := admin.Console{URL: "http://" + pages.Addr().String(), S3: "http://" + s3.Addr().String()}
+	api, link := c.admin(at), httptest.NewRecorder()
+	c.bridge(api.Trusted()).ServeHTTP(link,
+		httptest.NewRequest("POST", "/v1/sessions", strings.NewReader(`{"scope":"admin"}`)))
+	fmt.Print(link.Body)
+	go func() { check(http.Serve(s3, console.CrossOrigin(at.URL, c.bridge(c.Machines[0].Node.S3())))) }()
+	check(http.Serve(pages, console.Pages(at.S3, c.bridge(api.Guarded()))))
+}
+
+// cluster is a simulated cluster whose first node serves real requests, one at a time.
+type cluster struct {
+	*world.World
+	turn sync.Mutex
+}
+
+// on runs f as a task of a machine, and the simulation until f has returned.
+func (c *cluster) on(m *world.Machine, f func(context.Context)) {
+	c.turn.Lock()
+	defer c.turn.Unlock()
+	done := false
+	m.Env.Go("console", func() {
+		f(m.Env.Background())
+		done = true
+	})
+	check(c.Sched.RunUntil(time.Hour, func() bool { return done }))
+}
+
+// admin returns the admin API of the first node.
+func (c *cluster) admin(at admin.Console) (api *admin.Handler) {
+	m := c.Machines[0]
+	c.on(m, func(context.Context) {
+		config := m.Node.Admin()
+		config.Console = at
+		config.Facts = func(context.Context) admin.Facts {
+			return admin.Facts{Version: "simulated", Name: m.Name, Uptime: m.Env.Now(),
+				S3Region: world.Region, MetadataFsync: true, BlocksFsync: true}
+		}
+		api = admin.New(config)
+	})
+	return api
+}
+
+// bridge passes real requests to a handler of the first node.
+func (c *cluster) bridge(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		answer := httptest.NewRecorder()
+		c.on(c.Machines[0], func(ctx context.Context) { h.ServeHTTP(answer, r.WithContext(ctx)) })
+		maps.Copy(w.Header(), answer.Header())
+		w.WriteHeader(answer.Code)
+		answer.Body.WriteTo(w)
+	})
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func must[T any](v T, err error) T {
+	check(err)
+	return v
+}
