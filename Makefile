@@ -11,7 +11,7 @@ PACKAGE := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) run -trimpath ./prod/packa
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
 
 .PHONY: run test check vulnerabilities sim mutants e2e bench hostile clients figures latency latency-real \
-	test-failpoints crash fuzz release reproducible package check-package
+	test-failpoints crash fuzz release reproducible package check-package check-console console-speed
 
 run: ## a store on this machine, S3 on 127.0.0.1:3900
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
@@ -101,6 +101,18 @@ package: ## the program as it is published, and as a Debian package, for the pro
 		GOOS=linux GOARCH=$$arch $(PUBLISH) -o $(BIN)/release/granary-$$arch ./prod/cmd/granary; done
 	$(PACKAGE) $(PROGRAMS)
 
+$(BIN)/browser/node_modules: bench/console/package.json bench/console/package-lock.json
+	mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
+
+check-console: $(BIN)/browser/node_modules ## the console in Chromium, with axe and screenshots
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench/console
+	node bench/console/check.js $(ONLY)
+
+console-speed: $(BIN)/browser/node_modules ## its pages with 100 simulated nodes and 10,000 buckets
+	$(GO) build -o $(BIN)/ ./bench/console
+	node bench/console/speed.js
+
+check-package: $(BIN)/browser/node_modules
 check-package: ## run the commands of docs/installing.md on machines that are made for it; needs root
 	@$(MAKE) --no-print-directory package ARCHS=$$($(GO) env GOARCH)
 	prod/package/check.sh

@@ -62,10 +62,10 @@ func (c *cluster) on(m *world.Machine, f func(context.Context)) {
 
 // admin returns the admin API of the first node.
 func (c *cluster) admin(at admin.Console) (api *admin.Handler) {
-	m := c.Machines[0]
+	m, n := c.Machines[0], c.Machines[0].Node
 	c.on(m, func(context.Context) {
-		config := m.Node.Admin()
-		config.Console = at
+		config := admin.Config{Env: n.Env(), Cluster: n.Cluster(), Buckets: n.Buckets(), Ready: n.Serving,
+			Jobs: n.Jobs(), Blocks: n.Blocks(), Usage: n.Quotas(), Console: at}
 		config.Facts = func(context.Context) admin.Facts {
 			return admin.Facts{Version: "simulated", Name: m.Name, Uptime: m.Env.Now(),
 				S3Region: world.Region, MetadataFsync: true, BlocksFsync: true}

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the commands of docs/installing.md, and looks whether they did what the page says. Each machine of the page is a
-# systemd in namespaces of its own, over a copy of this system's files that is never written back. Needs root, and a
-# package in bin/release.
+# systemd in namespaces of its own, over a copy of this system's files that is never written back. Needs root, Chromium,
+# and what make check-package puts into bin.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 cgroups=/sys/fs/cgroup
@@ -9,7 +9,7 @@ cgroups=/sys/fs/cgroup
 cgroup=$cgroups/granary-check
 
 if [ "${1:-}" != inside ]; then
-	for tool in unshare nsenter ip curl apt dpkg systemd-analyze /lib/systemd/systemd; do
+	for tool in unshare nsenter ip curl apt dpkg node chromium systemd-analyze /lib/systemd/systemd; do
 		command -v $tool >/dev/null || { echo "not checked: $tool is missing"; exit 0; }
 	done
 	[ "$(id -u)" = 0 ] || { echo "not checked: this needs root"; exit 0; }
@@ -69,7 +69,7 @@ boot() {
 on() {
 	nsenter -t "${pid[$1]}" --all --root --wd env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin \
 		bash -euo pipefail -c 'trap "[ \$? = 0 ] || journalctl --no-pager -n 30 >&2" EXIT
-			cd; sudo() { "$@"; }'$'\n'"$2"
+			cd; sudo() { env "$@"; }'$'\n'"$2"
 }
 
 # block SECTION N prints the Nth block of commands in a section of the page.
@@ -78,11 +78,21 @@ block() {
 		here && on && i == n; /^```sh$/ { on = 1; i += here }' docs/installing.md | grep .
 }
 
+# browse NAME SECTION COMMANDS SECONDS opens the last link that was printed in Chromium, in a machine's network, and
+# stores a file in a new bucket. The section may have so many commands, and all of it may take so long.
+browse() {
+	local typed=$SECONDS commands
+	nsenter -t "${pid[$1]}" --net node bench/console/first-bucket.js "$(grep -o 'http.*#sign-in.*' "$work/told")"
+	commands=$(for n in 1 2 3 4; do block "$2" $n || true; done | wc -l)
+	echo "== $2: $commands commands took $typed s; a bucket with a file was in the browser after $SECONDS s"
+	((commands <= $3 && SECONDS < $4)) || { echo "want at most $3 commands, and less than $4 s"; exit 1; }
+}
+
 echo "== One machine"
 boot home 10.9.0.9
 SECONDS=0
-on home "$(block 'One machine' 1)"
-echo "== took $SECONDS s"
+on home "$(block 'One machine' 1)" | tee "$work/told"
+browse home 'One machine' 5 120
 on home '
 	systemctl is-enabled granary
 	granary status --ready
@@ -103,7 +113,11 @@ on home '
 	curl -sSf http://127.0.0.1:3903/metrics | grep "^granary_ready 1"
 	[ "$(ps -o user= -C granary)" = granary ]
 	[ "$(granary complete -- bucket cr | cut -f1)" = create ]
+	echo "# mine" >>/etc/granary/granary.toml
+	dpkg -i granary_*.deb
+	grep -q "^# mine" /etc/granary/granary.toml
 	dpkg --purge granary
+	[ ! -e /etc/granary ]
 	! systemctl is-active granary
 	[ -e /var/lib/granary/FORMAT ]'
 
@@ -115,7 +129,7 @@ SECONDS=0
 on paris "$(block 'Three machines' 1)" | tee "$work/told"
 mapfile -t tokens < <(grep -o 'granary-join-[^ ]*' "$work/told")
 on lyon "$(block 'Three machines' 2 | sed "s/TOKEN1/${tokens[0]}/")"
-on lille "$(block 'Three machines' 3 | sed "s/TOKEN2/${tokens[1]}/")"
-echo "== took $SECONDS s"
+on lille "$(block 'Three machines' 3 | sed "s/TOKEN2/${tokens[1]}/")" | tee "$work/told"
+browse lille 'Three machines' 10 600
 for machine in paris lyon lille; do on $machine 'granary status --ready'; done
 echo "== the page does what it says"

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// configFile is the file that operators change, and that an upgrade therefore keeps.
-const configFile = "etc/granary/granary.toml"
+// configFile is the configuration that the first installation copies to /etc/granary.
+const configFile = "usr/share/granary/granary.toml"
 
 // file is a file of an archive.
 type file struct {
@@ -50,7 +50,6 @@ func writeDeb(w io.Writer, b build, list []file) error {
 	}
 	about := []file{
 		{"control", 0o644, fmt.Appendf(nil, control, b.version, b.arch, size>>10)},
-		{"conffiles", 0o644, []byte("/" + configFile + "\n")},
 		{"md5sums", 0o644, []byte(sums.String())},
 	}
 	for _, script := range []string{"postinst", "prerm", "postrm"} {

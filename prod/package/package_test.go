@@ -46,8 +46,8 @@ func TestPackage(t *testing.T) {
 	for _, c := range []struct{ what, want string }{
 		{"--field", "Version: 1.2.3~rc1"},
 		{"--contents", "-rwxr-xr-x 0/0               3 2027-01-15"},
-		{"--contents", "./etc/granary/granary.toml"},
-		{"--info", "conffiles"},
+		{"--contents", "./usr/share/granary/granary.toml"},
+		{"--info", "postinst"},
 	} {
 		out, err := exec.Command("dpkg-deb", c.what, path).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), c.want) {

@@ -1,0 +1,84 @@
+package admin
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/bucket"
+	"granary/core/quorum"
+)
+
+func (f *fakeBuckets) Search(bucket.Search) ([]bucket.Bucket, error) { return f.All() }
+
+// sessionEnv has a clock that tests move, and secrets that differ.
+type sessionEnv struct {
+	testEnv
+	now   time.Duration
+	drawn int
+}
+
+func (e *sessionEnv) Now() time.Duration { return e.now }
+
+func (e *sessionEnv) Secret(n int) []byte {
+	e.drawn++
+	return fmt.Appendf(nil, "%*d", n, e.drawn)
+}
+
+// TestSessions: a link works once, and only to sign in. The session has its scope, works on a node that is
+// cut off, and ends.
+func TestSessions(t *testing.T) {
+	w, env := newWorld(), &sessionEnv{}
+	w.api.sessions.env, w.api.Console.URL, w.buckets.stale = env, "http://here", quorum.ErrUnavailable
+	link := func(scope string) string {
+		var l Link
+		w.must(t, "POST", "/v1/sessions", `{"scope":"`+scope+`"}`, &l)
+		return strings.TrimPrefix(l.URL, "http://here/#sign-in?code=")
+	}
+	signIn := func(code string) string {
+		r, rec, made := httptest.NewRequest("POST", "/v1/session", nil), httptest.NewRecorder(), Token{}
+		r.Header.Set("Authorization", "Bearer "+code)
+		w.api.Guarded().ServeHTTP(rec, r)
+		if err := json.Unmarshal(rec.Body.Bytes(), &made); err != nil || made.Secret == "" {
+			t.Fatalf("sign in: %s", rec.Body)
+		}
+		return made.Secret
+	}
+	want := func(status int, method, path, secret, what string) {
+		t.Helper()
+		if got := w.ask(method, path, secret); got != status {
+			t.Errorf("%s: %d, want %d", what, got, status)
+		}
+	}
+	code, late := link("read"), link("read")
+	want(401, "GET", "/v1/status", code, "a link as a token")
+	reader, root := signIn(code), signIn(link("admin"))
+	want(401, "POST", "/v1/session", code, "a link again")
+	want(401, "POST", "/v1/session", reader, "a session as a link")
+	want(403, "GET", "/v1/buckets/photos/presign?op=list&key=GKA", reader, "a reader presigns")
+	want(200, "GET", "/v1/buckets/photos/presign?op=list&key=GKA", root, "an admin presigns")
+	want(409, "POST", "/v1/sessions", root, "a session makes a link")
+	want(200, "DELETE", "/v1/session", root, "signing out")
+	want(401, "GET", "/v1/status", root, "signed out")
+	env.now += LinkValid
+	want(401, "POST", "/v1/session", late, "an old link")
+	want(200, "GET", "/v1/status", reader, "a session")
+	env.now += SessionValid
+	want(401, "GET", "/v1/status", reader, "an old session")
+	reader = signIn(link("read"))
+	w.must(t, "DELETE", "/v1/sessions", "", nil)
+	want(401, "GET", "/v1/status", reader, "all signed out")
+}
+
+// TestPresignRefuses: no URL is signed that names the bucket itself, or that a browser would change.
+func TestPresignRefuses(t *testing.T) {
+	for _, query := range []string{"op=delete", "op=put", "op=post&object=a", "op=delete&object=a/..",
+		"op=get&object=./a", "op=list&seconds=0", "op=list&seconds=604801"} {
+		if got := newWorld().ask("GET", "/v1/buckets/photos/presign?key=GKA&"+query, "for keys"); got != 400 {
+			t.Errorf("%s: %d, want 400", query, got)
+		}
+	}
+}

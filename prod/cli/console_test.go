@@ -1,0 +1,34 @@
+package cli
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestConsoleCommands: the command line understands the commands that the console shows, up to their first
+// variable part.
+func TestConsoleCommands(t *testing.T) {
+	files, _ := filepath.Glob("../../core/api/console/static/*.js")
+	shown, seen := regexp.MustCompile("command`granary ([^`$]*)"), 0
+	for _, name := range files {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range shown.FindAllStringSubmatch(string(text), -1) {
+			seen++
+			words := strings.Fields(strings.TrimSuffix(m[1], "--scope "))
+			_, err := new(grammar).parser(World{Out: io.Discard, Err: io.Discard}).Parse(words)
+			if err != nil && !incomplete.MatchString(err.Error()) {
+				t.Errorf("%s: granary %s: %v", filepath.Base(name), m[1], err)
+			}
+		}
+	}
+	if seen < 30 {
+		t.Errorf("%d commands in the console", seen)
+	}
+}

@@ -1,0 +1,113 @@
+package daemon
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+
+	"granary/core/api/admin"
+	"granary/core/api/audit"
+)
+
+// startConsole starts a --dev store with a console. get reads from its admin API.
+func startConsole(t *testing.T) (d *Daemon, get func(path string, out any)) {
+	opts := options(t.TempDir())
+	opts.Config.Admin.Listen = "127.0.0.1:0"
+	d = start(t, opts)
+	return d, func(path string, out any) {
+		t.Helper()
+		resp, body := fromPage(t, overSocket(d), "", "GET", "http://admin/v1/"+path)
+		if err := json.Unmarshal([]byte(body), out); err != nil || resp.StatusCode != 200 {
+			t.Fatalf("%s: %s", path, body)
+		}
+	}
+}
+
+// fromPage sends a request as a page of an origin does.
+func fromPage(t *testing.T, c *http.Client, origin, method, url string) (*http.Response, string) {
+	t.Helper()
+	r, _ := http.NewRequest(method, url, nil)
+	r.Header = http.Header{"Origin": {origin}, "Access-Control-Request-Method": {"PUT"}}
+	resp, err := c.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(resp.Body)
+	return resp, string(body)
+}
+
+// TestConsoleFiles: the first page and its files need no token, and come with the policy.
+func TestConsoleFiles(t *testing.T) {
+	d, _ := startConsole(t)
+	_, page := fromPage(t, http.DefaultClient, "", "GET", d.console().URL)
+	paths := regexp.MustCompile(`/console/[^"]+`).FindAllString(page, -1)
+	for _, path := range append(paths, "/") {
+		resp, _ := fromPage(t, http.DefaultClient, "", "GET", d.console().URL+path)
+		if len(paths) == 0 || resp.StatusCode != 200 || !strings.HasPrefix(
+			resp.Header.Get("Content-Security-Policy"), "default-src 'none'; script-src 'self';") {
+			t.Errorf("%s of %q: %s %v", path, paths, resp.Status, resp.Header)
+		}
+	}
+}
+
+// TestConsoleObjects: only the console gets past a bucket's CORS rules, and only with presigned URLs. These
+// may do what their key may. The console's listener serves no objects.
+func TestConsoleObjects(t *testing.T) {
+	d, get := startConsole(t)
+	stranger, err := d.node.Buckets().CreateKey(t.Context(), "stranger", false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var own, other admin.Link
+	get("buckets/demo/presign?op=put&object=a%2B%20%3Fb&key="+d.Dev().KeyID, &own)
+	get("buckets/demo/presign?op=put&object=a&key="+string(stranger.ID), &other)
+	at := d.console()
+	for _, c := range []struct {
+		origin, method, url string
+		status              int
+		allowed             string
+	}{
+		{at.URL, "OPTIONS", own.URL, 200, at.URL},
+		{at.URL, "PUT", own.URL, 200, at.URL},
+		{"http://pages.example", "OPTIONS", own.URL, 403, ""},
+		{"null", "PUT", own.URL, 200, ""},
+		{at.URL, "OPTIONS", at.S3 + "/demo/a", 403, ""},
+		{at.URL, "GET", at.URL + "/demo/a", 401, ""},
+		{at.URL, "DELETE", own.URL, 403, at.URL},
+		{at.URL, "PUT", other.URL, 403, at.URL},
+	} {
+		resp, body := fromPage(t, http.DefaultClient, c.origin, c.method, c.url)
+		if resp.StatusCode != c.status || resp.Header.Get("Access-Control-Allow-Origin") != c.allowed {
+			t.Errorf("%+v: %s %v %s", c, resp.Status, resp.Header, body)
+		}
+	}
+	var refused []audit.Refusal
+	if get("refusals", &refused); len(refused) != 5 || refused[0].Error != "AccessDenied" {
+		t.Errorf("refusals: %+v", refused)
+	}
+}
+
+// TestBucketSearch: pages follow each other, and have the buckets of a text or a key.
+func TestBucketSearch(t *testing.T) {
+	d, get := startConsole(t)
+	key, err := d.node.Buckets().CreateKey(t.Context(), "owner", false)
+	for i := 0; i < 27 && err == nil; i++ {
+		_, err = d.node.Buckets().Create(t.Context(), fmt.Sprintf("b%02d", i), key.ID)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for query, want := range map[string]string{"": "25 b00 b25", "from=b25": "3 b25 ", "text=6": "3 b06 ",
+		"key=" + d.Dev().KeyID: "1 demo ", "from=b02&key=" + string(key.ID): "25 b02 "} {
+		var p admin.BucketPage
+		get("bucket-search?"+query, &p)
+		if got := fmt.Sprint(len(p.Buckets), " ", p.Buckets[0].Name, " ", p.Next); got != want {
+			t.Errorf("%s: count, first and next are %q, want %q", query, got, want)
+		}
+	}
+}
