@@ -2,6 +2,8 @@
 // cluster agrees on. The command line is its client, and uses the types of this package.
 //
 //	GET    /v1/status                  the state of the node and the cluster, with warnings
+//	GET    /v1/usage                   how full nodes, sites, buckets and keys are
+//	GET    /v1/verify                  whether all is intact; POST begins a verification, DELETE ends it
 //	GET    /v1/buckets                 POST creates one
 //	GET    /v1/buckets/{name}          DELETE deletes it; POST …/allow and …/deny change grants
 //	PUT    /v1/buckets/{name}/policy   sets its policy; POST …/explain says whether a request is allowed

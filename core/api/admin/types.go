@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"granary/core/cors"
+	"granary/core/health"
 	"granary/core/layout/plan"
 	"granary/core/lifecycle"
 	"granary/core/policy"
@@ -16,6 +17,9 @@ type Status struct {
 	Dev     bool   `json:"dev,omitempty"`
 	// Survival is what may fail now; absent: this node is in no cluster.
 	Survival *Survival `json:"survival,omitempty"`
+	// Integrity is whether everything is intact, and Space how full it is; absent before the first layout.
+	Integrity *Integrity    `json:"integrity,omitempty"`
+	Space     *health.Space `json:"space,omitempty"`
 	// Ready says whether S3 requests are served; Missing says why not.
 	Ready   bool    `json:"ready"`
 	Missing string  `json:"missing,omitempty"`
