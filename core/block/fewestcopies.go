@@ -2,7 +2,6 @@ package block
 
 import (
 	"cmp"
-	"encoding/binary"
 	"slices"
 
 	"granary/core/kv"
@@ -53,8 +52,7 @@ func (s *Store) byStep() (parts []repairPart) {
 		if v.Step == 0 || !slices.Contains(v.Targets(), s.env.Self()) {
 			return
 		}
-		lo := binary.BigEndian.AppendUint16(slices.Clone(keyRepair), uint16(first))
-		hi := kv.PrefixEnd(binary.BigEndian.AppendUint16(slices.Clone(keyRepair), uint16(last)))
+		lo, hi := repairRange(first, last)
 		parts = append(parts, repairPart{v.Step, lo, hi})
 	})
 	slices.SortStableFunc(parts, func(a, b repairPart) int { return cmp.Compare(a.step, b.step) })

@@ -78,6 +78,9 @@ func (s *Store) keep(ctx context.Context, h Hash, stored []byte, ref table.Row, 
 			s.env.Sometimes("second copy of a block skipped", true)
 			return s.record(ctx, h, -1, ref, p)
 		}
+		if err := s.room(); err != nil {
+			return err
+		}
 		if err := s.disk.Write(ctx, h, stored); err != nil {
 			return fmt.Errorf("store block %v: %w", h, err)
 		}

@@ -185,8 +185,7 @@ func (s *Store) Awaited(first, last layout.Prefix) (n int64, err error) {
 
 // count counts the queued blocks of a range of prefixes, except those with some ranks.
 func (s *Store) count(first, last layout.Prefix, but ...rank) (n int64, err error) {
-	lo := binary.BigEndian.AppendUint16(append([]byte(nil), keyRepair...), uint16(first))
-	hi := kv.PrefixEnd(binary.BigEndian.AppendUint16(append([]byte(nil), keyRepair...), uint16(last)))
+	lo, hi := repairRange(first, last)
 	return s.countKeys(lo, hi, func(record []byte) bool { return !slices.Contains(but, rank(record[0])) })
 }
 

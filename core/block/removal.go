@@ -108,6 +108,7 @@ func (s *Store) remove(ctx context.Context, h Hash) (freed int64, err error) {
 		s.env.Count("block_removed_total", 1)
 		s.env.Count("block_removed_bytes_total", float64(freed))
 		s.env.Sometimes("block removed", true)
+		s.used.add(h, -freed)
 	}
 	return freed, nil
 }

@@ -265,6 +265,9 @@ func (s *Store) restore(ctx context.Context, h Hash, stored []byte) error {
 		if needed, err := s.needsRepair(h); err != nil || !needed {
 			return errors.Join(err, s.unqueueNeedless(ctx, h))
 		}
+		if err := s.roomToRestore(h); err != nil {
+			return err
+		}
 		if err := s.disk.Write(ctx, h, stored); err != nil {
 			return fmt.Errorf("store block %v: %w", h, err)
 		}
@@ -300,6 +303,7 @@ func (s *Store) restore(ctx context.Context, h Hash, stored []byte) error {
 // references are cleared of that.
 func (s *Store) recordPresent(tx *table.Tx, h Hash, size int, why reason) error {
 	tx.Records().Put(presentKey(h), sizeRecord(size))
+	s.used.add(h, int64(size))
 	if why != reasonMarkedLost {
 		return nil
 	}

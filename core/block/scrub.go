@@ -367,6 +367,9 @@ func (s *Store) recordMissing(ctx context.Context, h Hash) error {
 		if err != nil {
 			return err
 		}
+		if size := tx.Records().Get(presentKey(h)); size != nil {
+			s.used.add(h, -sizeOf(size))
+		}
 		tx.Records().Delete(presentKey(h))
 		if live && queueRepair(tx.Records(), h, reasonLost) {
 			tx.After(s.resync.enqueued)

@@ -32,7 +32,7 @@ type Topology interface {
 	Learn(context.Context, rt.NodeID) error
 }
 
-// Config has the parts of a node's block store. All fields are needed but for Jobs, RemoveDelay and Compress.
+// Config has the parts of a node's block store. Jobs, RemoveDelay, Compress and Room are optional.
 type Config struct {
 	Env      rt.Env
 	KV       kv.Store
@@ -53,6 +53,9 @@ type Config struct {
 	Compress bool
 	// Spool makes the files for content of slow clients.
 	Spool Spool
+	// Room returns an error that wraps ErrDiskFull when the node may take no more blocks. It must not wait.
+	// nil: only the disk limits them.
+	Room func() error
 }
 
 // Store holds one node's blocks, and reads and writes those of other nodes. Safe for concurrent use.
@@ -80,6 +83,8 @@ type Store struct {
 	scrub    *scrub
 
 	removeDelay time.Duration
+	room        func() error
+	used        usedBytes
 
 	spool      Spool
 	filling    *fair.Semaphore // buffers being filled by clients
@@ -151,6 +156,9 @@ func New(c Config) *Store {
 	c.Tables.HandleSpeculative(s.awaitPending)
 	rpc.Handle(c.Endpoint, methodSeek, s.handleSeek)
 	rpc.Handle(c.Endpoint, methodMarkLost, s.handleMarkLost)
+	if s.room = c.Room; s.room == nil {
+		s.room = func() error { return nil }
+	}
 	if c.Jobs == nil {
 		c.Jobs = job.NewRegistry(c.Env)
 	}

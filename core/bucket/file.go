@@ -20,7 +20,7 @@ const (
 )
 
 // File is a small file that every node has: a certificate of the endpoints, its key, or the proof to the
-// certificate authority that a name is ours. Its data is secret.
+// certificate authority that a name is ours; or the report of a verification. Its data may be secret.
 type File struct {
 	Data     []byte
 	Modified time.Time // UTC, ms
@@ -68,6 +68,12 @@ func (s *Store) ReadFile(ctx context.Context, name string) (File, error) {
 		err = fmt.Errorf("file %.80q: %w", name, ErrNoSuchFile)
 	}
 	return File{}, err
+}
+
+// LocalFile returns the data of a file as this node knows it, nil if it knows none.
+func (s *Store) LocalFile(name string) ([]byte, error) {
+	row, err := local(s, s.rows.files, name)
+	return row.State.Value.Data, err
 }
 
 // WriteFile replaces a file; nil data deletes it. Of two concurrent changes one wins. Rounds: 2.

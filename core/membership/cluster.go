@@ -102,6 +102,7 @@ type Cluster struct {
 	compliance   complianceClock
 	incarnations incarnations
 	disks        map[rt.NodeID]DiskState     // of nodes whose disks have a fault
+	atCapacity   bool                        // this node
 	away         map[rt.NodeID]time.Duration // since when a straggler is unreachable
 	absent       map[rt.NodeID]time.Duration // since when a member is unreachable
 	// since when stragglers block reads; 0 if they do not

@@ -10,7 +10,19 @@ const (
 	DisksFull DiskState = 1 << iota
 	// DisksFailed means that a disk is out of use, or does not report its free space.
 	DisksFailed
+	// AtCapacity means that the node holds as much as its role allows, and refuses requests that need room.
+	AtCapacity
 )
+
+// Full reports whether the node refuses requests that need room.
+func (s DiskState) Full() bool { return s&(DisksFull|AtCapacity) != 0 }
+
+// NoteCapacity stores whether this node is AtCapacity.
+func (c *Cluster) NoteCapacity(reached bool) {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	c.atCapacity = reached
+}
 
 // NoteDisks stores the disk state of a node: this node's own, to be sent with pings, or a peer's.
 func (c *Cluster) NoteDisks(node rt.NodeID, s DiskState) {
@@ -27,5 +39,8 @@ func (c *Cluster) NoteDisks(node rt.NodeID, s DiskState) {
 func (c *Cluster) Disks(node rt.NodeID) DiskState {
 	c.lock.Lock()
 	defer c.lock.Unlock()
+	if c.atCapacity && node == c.env.Self() {
+		return c.disks[node] | AtCapacity
+	}
 	return c.disks[node]
 }

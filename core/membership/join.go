@@ -184,7 +184,7 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 		}
 		store := doc.progressOf(req.Node).WithStore(req.Store)
 		return document{Members: aMember(req.Node, stamp, req.Member, store),
-			Staged: layout.Staged{}.WithRole(stamp, req.Role)}, nil
+			Staged: layout.Staged{}.WithRole(stamp, doc.roleOnJoin(req.Role))}, nil
 	})
 	if err != nil {
 		return nil, err
@@ -192,6 +192,18 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	c.env.Info("node joined", "node", req.Node.Short(), "name", req.Member.Name, "addr", req.Member.Addr)
 	doc, _ := c.snapshot()
 	return &joinResponse{Doc: doc}, nil
+}
+
+// roleOnJoin returns the role that a joining node gets. A member that has lost its store keeps its capacity
+// and tags: it offers the size of its new disk, and has forgotten what the operator assigned.
+func (d document) roleOnJoin(offer layout.Role) layout.Role {
+	roles, _ := d.staged().Wanted(d.Layout)
+	for _, had := range roles {
+		if had.Node == offer.Node && had.Stores() && offer.Stores() {
+			offer.Capacity, offer.Tags = had.Capacity, had.Tags
+		}
+	}
+	return offer
 }
 
 // JoinWith makes this node a member of the cluster that issued the token, and asks for a role. If the answer

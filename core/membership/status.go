@@ -23,6 +23,30 @@ func (c *Cluster) Describe(id rt.NodeID) string {
 	return name
 }
 
+// Zone returns the zone of a node, also of one that the newest layout has dropped.
+func (c *Cluster) Zone(id rt.NodeID) layout.ZoneName {
+	doc, cache := c.snapshot()
+	if cache.zones[id] == "" && doc.Before != nil {
+		was, _ := doc.Before.Role(id)
+		return was.Zone
+	}
+	return cache.zones[id]
+}
+
+// Reaches reports whether a node is this one, or connected with it.
+func (c *Cluster) Reaches(id rt.NodeID) bool { return c.reaches(id) }
+
+// starts returns NodeStatus.Starts.
+func (c *Cluster) starts(id rt.NodeID) uint64 {
+	if id == c.env.Self() && c.incarnations.is != nil {
+		return c.incarnations.is().Boot
+	}
+	if heard := c.lastHeardOf(id); heard != nil {
+		return heard.Boot
+	}
+	return 0
+}
+
 // Status describes the cluster, for people.
 type Status struct {
 	ID      []byte
@@ -73,6 +97,8 @@ type NodeStatus struct {
 	// RegistersTransferred is the newest version to whose voters the node has transferred its registers.
 	// ReadFenced is the newest version for which it refuses requests that are anchored in an older one.
 	RegistersTransferred, ReadFenced uint64
+	// Starts counts the starts of its store. A start of a peer counts once the peer answers for its data.
+	Starts uint64
 	// Disks is what the member last reported of its disks.
 	Disks DiskState
 	// Bandwidth is the measured throughput from this node to the member, in bytes per second; 0 if unknown.
@@ -88,7 +114,7 @@ func (c *Cluster) Status() Status {
 		s.Before = doc.Before
 	}
 	s.Change, s.Copies, s.Undecided = cache.Progress(), cache.Copies(c.reaches), c.undecided(cache)
-	s.Needs = cache.Needs(c.reaches, func(id rt.NodeID) bool { return c.Disks(id)&DisksFull == 0 })
+	s.Needs = cache.Needs(c.reaches, func(id rt.NodeID) bool { return !c.Disks(id).Full() })
 	capacity, held := map[rt.NodeID]uint64{}, map[rt.NodeID]int{}
 	staged := doc.staged()
 	roles, params := staged.Wanted(doc.Layout)
@@ -108,7 +134,7 @@ func (c *Cluster) Status() Status {
 			Partitions: held[id], Lost: doc.progressOf(id).Lost, Since: m.Progress.Since,
 			Synced:               m.Progress.Synced,
 			RegistersTransferred: m.Progress.RegistersTransferred, ReadFenced: m.Progress.ReadFenced}
-		n.Connected, n.Disks = c.reaches(id), c.Disks(id)
+		n.Connected, n.Disks, n.Starts = c.reaches(id), c.Disks(id), c.starts(id)
 		if rtt, ok := c.endpoint.RTT(id); ok {
 			n.RTT = rtt.Mean
 		}

@@ -10,6 +10,7 @@ import (
 	"granary/core/codec"
 	"granary/core/copier"
 	"granary/core/expiry"
+	"granary/core/health"
 	"granary/core/k2v"
 	"granary/core/kv"
 	"granary/core/membership"
@@ -20,6 +21,7 @@ import (
 	"granary/core/table/repair"
 	"granary/core/table/replica"
 	"granary/core/table/rowkey"
+	"granary/core/verify"
 )
 
 // Stopped is a node that does not run, to be checked.
@@ -104,7 +106,8 @@ func (s Stopped) records(report *Report) {
 		}
 		for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
 			migration.CheckRecord, register.CheckRecord, k2v.CheckRecord, block.CheckRecord,
-			repair.CheckRecord, replica.CheckRecord, expiry.CheckRecord, copier.CheckRecord} {
+			repair.CheckRecord, replica.CheckRecord, expiry.CheckRecord, copier.CheckRecord,
+			health.CheckRecord, verify.CheckRecord} {
 			known, err := check(key, value)
 			if err != nil {
 				report.Fault("record %.160q: %w", key, err)

@@ -23,6 +23,7 @@ import (
 	"granary/core/copier"
 	"granary/core/expiry"
 	"granary/core/fair"
+	"granary/core/health"
 	"granary/core/hlc"
 	"granary/core/job"
 	"granary/core/k2v"
@@ -35,9 +36,11 @@ import (
 	"granary/core/quorum"
 	"granary/core/quota"
 	"granary/core/register"
+	"granary/core/restart"
 	"granary/core/rpc"
 	"granary/core/rt"
 	"granary/core/table"
+	"granary/core/verify"
 )
 
 // Local keys of this package.
@@ -97,6 +100,8 @@ type Config struct {
 	// identity, and the node answers nothing. The caller stops the node and opens it again. nil: the node
 	// stays as it is.
 	RolledBack func(error)
+	// Restart is as restart.Config has it.
+	Restart func()
 }
 
 // Node is a running node. Open makes it, Start lets it serve, Stop ends it.
@@ -121,6 +126,9 @@ type Node struct {
 	expiry    *expiry.Worker
 	notify    *notify.Worker
 	copier    *copier.Worker
+	health    *health.Monitor
+	verifier  *verify.Verifier
+	permits   *restart.Permits
 	s3        http.Handler
 	k2v       http.Handler
 	web       *web.Handler
@@ -199,10 +207,10 @@ func (n *Node) compose(c Config) error {
 	n.tables = table.New(table.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Topology: n.cluster,
 		Quorum:   n.quorum,
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
-		Room: c.Room, GC: c.GC, ComplianceClock: n.cluster.ComplianceTime})
+		Room: n.room(c.Room), GC: c.GC, ComplianceClock: n.cluster.ComplianceTime})
 	n.blocks = block.New(block.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables,
 		Rows: rows.blocks, Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group,
-		Jobs: n.jobs, RemoveDelay: c.RemoveDelay, Compress: c.Compress, Spool: c.Spool})
+		Jobs: n.jobs, RemoveDelay: c.RemoveDelay, Compress: c.Compress, Spool: c.Spool, Room: n.room(nil)})
 	n.registers = register.New(register.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.StampOf,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows.objects, Blocks: n.blocks,
@@ -223,6 +231,7 @@ func (n *Node) compose(c Config) error {
 		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region})
 	n.copier = copier.New(copier.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound, Jobs: n.jobs})
+	n.composeAdmin(c)
 	documents := intake.NewBudget(c.Env)
 	n.s3 = s3.New(s3.Config{Env: env, Objects: s3.Over(n.objects), Buckets: n.buckets, Region: c.Region,
 		SigV2: c.SigV2, Domain: c.Domains, SiteURL: c.SiteURL, Ready: n.Ready, Documents: documents,
@@ -328,6 +337,8 @@ func (n *Node) Start() {
 	n.expiry.Start(n.group)
 	n.notify.Start(n.group)
 	n.copier.Start(n.group)
+	n.health.Start(n.group)
+	n.verifier.Start(n.group)
 	n.group.Keep("renew clock", n.renewClock)
 	n.group.Go("announce", func(ctx context.Context) error {
 		if err := n.cluster.Update(ctx); err != nil && !errors.Is(err, context.Canceled) {

@@ -47,12 +47,16 @@ func (g grantFlags) folder(a *app, what string) error {
 	if g.Owner || len(uses) == 0 {
 		return usageError{errors.New("--prefix goes with --read and --write")}
 	}
+	var key admin.Key // a policy has ids, not names
+	if err := a.ask("GET", keyPath(g.Key), nil, &key); err != nil {
+		return err
+	}
 	return a.editPolicy(g.Name, g.Prefix, func(p *policy.Policy) (*policy.Policy, error) {
 		var sids []string
 		var add []policy.Statement
 		for _, use := range uses {
-			sids = append(sids, policy.FolderName(g.Prefix, g.Key, use))
-			add = append(add, policy.Folder(g.Name, g.Prefix, g.Key, use))
+			sids = append(sids, policy.FolderName(g.Prefix, key.ID, use))
+			add = append(add, policy.Folder(g.Name, g.Prefix, key.ID, use))
 		}
 		if what == "deny" {
 			return p.Without(g.Name, sids...)
@@ -146,7 +150,7 @@ func readPolicy(bucket, file string) (json.RawMessage, error) {
 }
 
 type accessExplainCmd struct {
-	Key    string `arg:"" help:"The access key's id; - for requests without a signature."`
+	Key    string `arg:"" help:"The access key's id or name; - for requests without a signature."`
 	Action string `arg:"" help:"What it wants to do, as policies name it: s3:GetObject, s3:ListBucket."`
 	Where  string `arg:"" name:"bucket/key" help:"The bucket, or an object in it."`
 	From   string `placeholder:"ADDRESS" help:"Where the request comes from."`

@@ -235,11 +235,12 @@ func TestGolden(t *testing.T) {
 		"bucket-cors-bad": {"bucket cors photos --set testdata/cors-bad.json", nil, ""},
 		"bucket-cors-delete": {"bucket cors photos --delete",
 			map[string]string{"PUT /v1/buckets/photos/cors": bucketJSON}, ""},
-		"bucket-allow-prefix": {"bucket allow photos --key GKB --read --write --prefix home/",
-			map[string]string{
+		"bucket-allow-prefix": {"bucket allow photos --key ben --read --write --prefix home/",
+			map[string]string{"GET /v1/keys/ben": `{"id":"GKB"}`,
 				"GET /v1/buckets/photos": bucketJSON, "PUT /v1/buckets/photos/policy": bucketJSON}, ""},
 		"bucket-allow-owner-prefix": {"bucket allow photos --key GKB --owner --prefix home/", nil, ""},
 		"bucket-deny-prefix": {"bucket deny photos --key GKB --read --prefix home/", map[string]string{
+			"GET /v1/keys/GKB":       `{"id":"GKB"}`,
 			"GET /v1/buckets/photos": policyJSON, "PUT /v1/buckets/photos/policy": policyJSON}, ""},
 		"bucket-public": {"bucket public photos --list", map[string]string{
 			"GET /v1/buckets/photos": bucketJSON, "PUT /v1/buckets/photos/policy": policyJSON}, ""},
@@ -383,12 +384,12 @@ func TestGolden(t *testing.T) {
 		"reclaim-now": {"reclaim --now --yes", map[string]string{"POST /v1/reclaim": "{}"},
 			`{"yes":true}`},
 		"node-stop-check": {"node stop-check", map[string]string{
-			"GET /v1/stop-check?node=&zone=": `{"may_stop":true,"nodes":["alpha"]}`}, ""},
+			"POST /v1/stop-check?node=&zone=": `{"may_stop":true,"nodes":["alpha"]}`}, ""},
 		"node-stop-check-no": {"node stop-check alpha", map[string]string{
-			"GET /v1/stop-check?node=alpha&zone=": `{"nodes":["alpha"],"stops":"writes",
+			"POST /v1/stop-check?node=alpha&zone=": `{"nodes":["alpha"],"stops":"writes",
 "until":"beta is up"}`}, ""},
 		"node-stop-check-never": {"node stop-check --zone paris --json", map[string]string{
-			"GET /v1/stop-check?node=&zone=paris": `{"nodes":["alpha","beta"],"stops":"everything"}`}, ""},
+			"POST /v1/stop-check?node=&zone=paris": `{"nodes":["alpha","beta"],"stops":"everything"}`}, ""},
 		"node-accept-loss": {"node accept-loss old --yes",
 			map[string]string{"POST /v1/nodes/old/accept-loss": "{}"}, `{"yes":true}`},
 		"block-lost": {"block lost", map[string]string{"GET /v1/blocks/lost": lostJSON,

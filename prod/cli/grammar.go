@@ -13,6 +13,8 @@ type grammar struct {
 	Join   joinCmd   `cmd:"" help:"Add this machine to a cluster."`
 	Env    envCmd    `cmd:"" help:"Print the environment of S3 clients for the --dev store here."`
 	Status statusCmd `cmd:"" help:"Show the node and its cluster, with warnings."`
+	Usage  usageCmd  `cmd:"" help:"Show how full nodes, sites, buckets and keys are."`
+	Verify verifyCmd `cmd:"" help:"Read and compare the copies of objects."`
 	Import importCmd `cmd:"" help:"Copy buckets of another store, or a folder, to this one."`
 	Backup backupCmd `cmd:"" help:"Keep keys, buckets with their settings, and the layout in a file."`
 
@@ -74,6 +76,7 @@ type grammar struct {
 		Invite     inviteCmd         `cmd:"" help:"Issue a token with which one more machine can join."`
 		Remove     nodeRemoveCmd     `cmd:"" help:"Remove a member for good."`
 		StopCheck  nodeStopCheckCmd  `cmd:"" help:"Say whether a node, or a zone, may stop now."`
+		Restart    nodeRestartCmd    `cmd:"" help:"Restart this node, or all in turn, each when it may stop."`
 		AcceptLoss nodeAcceptLossCmd `cmd:"" help:"Declare the data of a node lost for good."`
 	} `cmd:"" help:"Members of the cluster."`
 	Block struct {

@@ -25,7 +25,7 @@ func (a *app) layout(l admin.Layout) {
 	if l.Version == 0 {
 		a.printf("no layout yet: %s\nwanted: %s\n", l.Missing, params(l.Params))
 	} else {
-		a.printf("layout version %d: %s, room for %s\n\n", l.Version, params(l.Params), approx(l.Usable))
+		a.printf("layout version %d: %s, usable %s\n\n", l.Version, params(l.Params), approx(l.Usable))
 		t := a.table("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "TAGS")
 		for _, r := range l.Roles {
 			t.row(short(r.Node), r.Name, r.Zone, capacity(r), r.Partitions, strings.Join(r.Tags, ","))
@@ -186,7 +186,7 @@ func (layoutHistoryCmd) Run(a *app) error {
 			if v.Live {
 				live = ", live"
 			}
-			a.printf("version %d, %s%s: room for %s, %s\n", v.Version, day(v.Made), live, approx(v.Usable),
+			a.printf("version %d, %s%s: usable %s, %s\n", v.Version, day(v.Made), live, approx(v.Usable),
 				plural(v.Moves, "replica")+" moved")
 			if i == 0 || v.Params != list[i-1].Params {
 				a.printf("  %s\n", params(v.Params))

@@ -25,6 +25,12 @@ func (a *app) usage(u *admin.Usage, why string) {
 }
 
 func (a *app) quota(q admin.Quota) {
+	if text := quotaText(q); text != "" {
+		a.printf("quota    %s\n", text)
+	}
+}
+
+func quotaText(q admin.Quota) string {
 	var list []string
 	if q.Objects > 0 {
 		list = append(list, plural(int(q.Objects), "object"))
@@ -32,9 +38,7 @@ func (a *app) quota(q admin.Quota) {
 	if q.Bytes > 0 {
 		list = append(list, approx(q.Bytes))
 	}
-	if len(list) > 0 {
-		a.printf("quota    %s\n", strings.Join(list, ", "))
-	}
+	return strings.Join(list, ", ")
 }
 
 type bucketQuotaCmd struct {
@@ -71,7 +75,7 @@ func (c bucketQuotaCmd) Run(a *app) error {
 }
 
 type keyQuotaCmd struct {
-	ID   string `arg:"" help:"The access key's id."`
+	ID   string `arg:"" help:"The access key's id or name."`
 	Size string `arg:"" help:"The most that all its buckets may hold together: 500G, 1.5T; 0: no limit."`
 }
 

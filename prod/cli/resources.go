@@ -166,7 +166,7 @@ func (c bucketConsistencyCmd) Run(a *app) error {
 // grantFlags name a key and permissions.
 type grantFlags struct {
 	Name   string `arg:"" help:"The bucket."`
-	Key    string `required:"" placeholder:"KEY" help:"The access key's id."`
+	Key    string `required:"" placeholder:"KEY" help:"The access key's id or name."`
 	Read   bool   `help:"Get and list objects."`
 	Write  bool   `help:"Put and delete objects."`
 	Owner  bool   `help:"Delete the bucket and change who may use it."`

@@ -54,7 +54,7 @@ func (c serverCmd) Run(a *app) error {
 	if err := a.tellSystemd(); err != nil {
 		return errors.Join(err, d.StopNow())
 	}
-	return d.Run(a.ctx)
+	return a.serve(d, c.settings)
 }
 
 // tellSystemd ends the start of a service of Type=notify: commands find the node from now on.
@@ -139,10 +139,11 @@ Ctrl-C stops it; the data stays.
 
 type initCmd struct {
 	Replicas int  `default:"3" help:"Copies of each object, on different nodes (${default})."`
-	MinZones int  `placeholder:"N" help:"Minimum number of zones of the copies (as many as exist)."`
+	Sites    int  `xor:"zones,from" placeholder:"N" help:"Number of sites that the machines will be in."`
+	MinZones int  `xor:"zones" placeholder:"N" help:"Fewest zones of the copies (as many as exist)."`
 	Gateway  bool `help:"This node stores nothing."`
 	// From may also go on with a cluster that was founded with it.
-	From string `placeholder:"FILE" help:"Begin with the keys, buckets and layout of granary backup."`
+	From string `xor:"from" placeholder:"FILE" help:"Begin with the keys, buckets and layout of a backup."`
 	settings
 }
 
@@ -152,10 +153,13 @@ func (c initCmd) Run(a *app) error {
 		return usageError{fmt.Errorf("--replicas %d: want at least 1; 3 survive the loss of a node",
 			c.Replicas)}
 	}
-	params := admin.Params{Replicas: c.Replicas, MinZones: c.MinZones}
+	zones, err := c.minZones(a, isTerminal(a.In) && isTerminal(a.Out) && !a.JSON)
+	if err != nil {
+		return err
+	}
+	params := admin.Params{Replicas: c.Replicas, MinZones: zones}
 	var from *admin.Backup
 	if c.From != "" {
-		var err error
 		if from, err = a.openBackup(c.From); err != nil {
 			return err
 		}
@@ -292,7 +296,7 @@ func (a *app) member(s settings, token *membership.Token,
 		a.printf("This process is the node, and serves until it is stopped. Later: %s server%s\n",
 			a.program(), a.dataFlag())
 	}
-	return d.Run(a.ctx)
+	return a.serve(d, s)
 }
 
 // dataFlag returns the flag by which a later command names the same data folder.
@@ -410,12 +414,20 @@ func (a *app) joined(s admin.Status) error {
 		waits := slices.ContainsFunc(s.Nodes, func(n admin.Node) bool {
 			return n.Self && n.Capacity > 0 && n.Partitions == 0
 		})
+		inUse := s.Stored != nil && s.Stored.Buckets > 0
 		a.printf("\n")
 		a.survival(s.Survival)
 		switch {
 		case s.Ready && waits:
 			a.printf("S3 is served at %s. This node stores nothing yet. Next: granary layout plan shows "+
 				"what it would take over, and granary layout apply does it\n", s.S3.Endpoint)
+			return
+		case slices.ContainsFunc(s.Nodes, func(n admin.Node) bool { return n.Self && n.Syncing }) && inUse:
+			a.printf("This node keeps the capacity that it had, and copies its data from the others. Next: " +
+				"granary status shows when it has all\n")
+			return
+		case s.Ready && inUse:
+			a.printf("S3 is served at %s\n", s.S3.Endpoint)
 			return
 		case s.Ready:
 			a.printf("The cluster is complete: S3 is served at %s. Next: granary key create NAME\n",

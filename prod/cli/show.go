@@ -105,6 +105,8 @@ const bucketsShown = 10
 
 func (a *app) status(s admin.Status) {
 	a.survival(s.Survival)
+	a.integrity(s.Integrity)
+	a.room(s.Space)
 	ready := "ready"
 	if !s.Ready {
 		ready = "NOT READY: " + s.Missing
@@ -141,17 +143,21 @@ func (a *app) status(s admin.Status) {
 	if c := s.Cluster; c != nil {
 		a.printf("cluster  %s, %s", short(c.ID), plural(c.Replicas, "replica"))
 		if c.Layout > 0 {
-			a.printf(", layout version %d, room for %s", c.Layout, approx(c.Usable))
+			a.printf(", layout version %d", c.Layout)
 		}
 		a.printf("\n")
 		a.change(c.Change)
 		a.printf("\n")
 		a.nodes(s.Nodes)
 	}
-	if len(s.Warnings) > 0 {
+	a.warnings(s.Warnings)
+}
+
+func (a *app) warnings(list []string) {
+	if len(list) > 0 {
 		a.printf("\nWarnings:\n")
 	}
-	for _, line := range s.Warnings {
+	for _, line := range list {
 		a.printf("  ! %s\n", line)
 	}
 }

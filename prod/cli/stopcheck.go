@@ -11,38 +11,40 @@ import (
 )
 
 type nodeStopCheckCmd struct {
-	Node string        `arg:"" optional:"" help:"Id, a prefix of it, or name. Without: the node here."`
-	Zone string        `placeholder:"ZONE" help:"All nodes of this zone."`
-	Wait time.Duration `placeholder:"TIME" help:"Wait so long until the answer is yes: 10m."`
+	Node   string        `arg:"" optional:"" help:"Id, a prefix of it, or name. Without: the node here."`
+	Zone   string        `placeholder:"ZONE" help:"All nodes of this zone."`
+	Wait   time.Duration `placeholder:"TIME" help:"Wait so long until the answer is yes: 10m."`
+	DryRun bool          `help:"Only ask: a yes does not keep other nodes from stopping."`
 }
 
 // Run says whether nodes may stop now. It fails if they may not.
 func (c nodeStopCheckCmd) Run(a *app) error {
-	path := "/v1/stop-check?" + url.Values{"node": {c.Node}, "zone": {c.Zone}}.Encode()
-	said := ""
-	for end := time.Now().Add(c.Wait); ; {
+	method, path := "POST", "/v1/stop-check?"+url.Values{"node": {c.Node}, "zone": {c.Zone}}.Encode()
+	if c.DryRun {
+		method = "GET"
+	}
+	s, err := a.awaitYes(method, path, time.Now().Add(c.Wait))
+	if err != nil {
+		return err
+	}
+	if !s.May {
+		return errors.Join(a.print(s, func() {}), errors.New(refusedStop(s)))
+	}
+	return a.print(s, func() {
+		a.printf("yes: %s may stop, and all requests go on\n", strings.Join(s.Nodes, ", "))
+	})
+}
+
+// awaitYes asks until nodes may stop, or never may, or the time is over. It tells for what it waits.
+func (a *app) awaitYes(method, path string, end time.Time) (admin.StopCheck, error) {
+	for said := ""; ; a.pause() {
 		var s admin.StopCheck
-		if err := a.ask("GET", path, nil, &s); err != nil {
-			return err
+		if err := a.ask(method, path, nil, &s); err != nil || s.May || s.Until == "" || !time.Now().Before(end) {
+			return s, err
 		}
-		why := refusedStop(s)
-		if s.May || !time.Now().Before(end) {
-			if err := a.print(s, func() {
-				if s.May {
-					a.printf("yes: %s may stop, and all requests go on\n", strings.Join(s.Nodes, ", "))
-				}
-			}); err != nil || s.May {
-				return err
-			}
-			return errors.New(why)
-		}
-		if why != said {
+		if why := refusedStop(s); why != said {
 			fmt.Fprintf(a.Err, "%s\n", why)
 			said = why
-		}
-		a.pause()
-		if err := a.ctx.Err(); err != nil {
-			return err
 		}
 	}
 }

@@ -160,7 +160,7 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 		Room: d.room.check, GC: gc, RemoveDelay: min(10*time.Minute, gc.Every),
 		Audit: d.noted, Encrypted: d.folder.key != nil,
 		Rates:      fair.NewRates(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
-		BucketsMax: c.S3.BucketsMax, Outbound: outbound.New(),
+		BucketsMax: c.S3.BucketsMax, Outbound: outbound.New(), Restart: d.restart,
 		RolledBack: func(err error) { d.failed <- err }})
 	if err != nil {
 		return err
@@ -263,12 +263,10 @@ func (d *Daemon) name() string {
 
 // serve starts an HTTP server for each listener.
 func (d *Daemon) serve() {
-	h := admin.New(admin.Config{Env: d.node.Env(), Cluster: d.node.Cluster(), Buckets: d.node.Buckets(),
-		Facts: d.facts, Ready: d.ready, Jobs: d.node.Jobs(), Blocks: d.node.Blocks(),
-		Rows: d.node.Tables(), Garbage: d.node.Objects().Garbage, Objects: d.node.Objects(),
-		Usage: d.node.Quotas(), Joined: d.opts.Joined, Webhooks: d.node.Notify(),
-		Copies: d.node.Copier(), Metrics: d.meter.Handler(), Audit: d.noted})
+	h := d.node.Admin(admin.Config{Facts: d.facts, Ready: d.ready, Joined: d.opts.Joined,
+		Metrics: d.meter.Handler(), Audit: d.noted})
 	d.gauges()
+	d.healthGauges()
 	limits := d.opts.Config.S3
 	d.serveAt(d.listeners.s3, d.server("S3", d.node.S3(), limits))
 	if d.listeners.k2v != nil {

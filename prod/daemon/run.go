@@ -2,17 +2,29 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
 )
 
+// ErrRestart means that the node has stopped because an operator wants it to start again.
+var ErrRestart = errors.New("the node was asked to restart")
+
+// restart ends Run with ErrRestart.
+func (d *Daemon) restart() {
+	select {
+	case d.failed <- ErrRestart:
+	default: // it is stopping already
+	}
+}
+
 // Run waits until the process is told to stop, or can no longer serve, and stops the node. A second signal
 // ends the process at once, with the code that shells use for it. SIGHUP opens the audit file again, for
 // programs that rotate it; it ends a --dev store, whose terminal was closed.
 //
-// Errors: a listener's, or that something was cut.
+// Errors: ErrRestart, a listener's, or that something was cut.
 func (d *Daemon) Run(ctx context.Context) error {
 	boundGarbage()
 	signals := make(chan os.Signal, 2)

@@ -167,7 +167,7 @@ func (w *World) HeardSince(m *Machine, b Backup) (bool, error) {
 	return true, nil
 }
 
-// again stops a node whose store was rolled back, and starts it again, as a supervisor would.
+// again stops a node that asks for it, and starts it again, as a supervisor would.
 func (w *World) again(m *Machine, env *sched.Env) {
 	if env.Dead() || m.halt != nil {
 		return

@@ -1,7 +1,6 @@
 package world
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/node"
 	"granary/netsim"
 )
 
@@ -19,15 +17,7 @@ import (
 func operator(t *testing.T, w *World, at int, method, path, body string, out any) (int, string) {
 	t.Helper()
 	rec := httptest.NewRecorder()
-	err := w.Do(time.Minute, func(ctx context.Context) error {
-		return w.On(ctx, w.Machines[at], func(ctx context.Context, n *node.Node) error {
-			h := admin.New(admin.Config{Env: w.Machines[at].Env, Cluster: n.Cluster(), Buckets: n.Buckets(),
-				Facts: func(context.Context) admin.Facts { return admin.Facts{} }, Ready: n.Ready})
-			req := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader(body))
-			h.Trusted().ServeHTTP(rec, req)
-			return nil
-		})
-	})
+	err := w.Admin(w.Machines[at], rec, httptest.NewRequest(method, path, strings.NewReader(body)))
 	if err != nil {
 		t.Fatal(err)
 	}

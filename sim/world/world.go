@@ -169,7 +169,7 @@ func (w *World) open(m *Machine, env *sched.Env) (*node.Node, error) {
 		Identity: m.seed,
 		Name:     m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg,
 		GC: w.opts.GC, RemoveDelay: w.opts.GC.Every, Outbound: w.Outside.Client(env),
-		RolledBack: func(error) { w.again(m, env) }})
+		RolledBack: func(error) { w.again(m, env) }, Restart: func() { w.again(m, env) }})
 }
 
 // join makes a machine a member, with a token of another one.

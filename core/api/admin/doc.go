@@ -22,6 +22,8 @@
 //	GET    /v1/blocks/lost             blocks that are on no reachable node; ?after=HASH goes on
 //	POST   /v1/blocks/mark-lost        marks blocks lost that no member has
 //	GET    /v1/nodes                   POST issues a join token; DELETE /v1/nodes/{node} removes one
+//	GET    /v1/stop-check              whether ?node= or ?zone= may stop; POST also gives a permit to stop
+//	POST   /v1/nodes/{node}/restart    restarts a node, if it may stop
 //	GET    /v1/tokens                  POST creates a token of this API; DELETE /v1/tokens/{name} revokes it
 //	POST   /v1/init  /v1/join          found a cluster, or become a member of one
 //	GET    /livez  /readyz  /metrics   for machines

@@ -15,6 +15,7 @@ import (
 	"granary/core/quorum"
 	"granary/core/rpc"
 	"granary/core/table"
+	"granary/core/verify"
 )
 
 // kinds maps errors of the packages below to status, code and hint. The first match counts.
@@ -52,6 +53,8 @@ var kinds = []struct {
 	{membership.ErrRemoved, http.StatusConflict, "removed", "start it again with an empty data folder"},
 	{membership.ErrBadMember, http.StatusBadRequest, "bad_member", ""},
 	{membership.ErrManyTokens, http.StatusTooManyRequests, "too_many_tokens", "wait until some expire"},
+	{verify.ErrRunning, http.StatusConflict, "verification_running",
+		"granary verify --last shows it, and granary verify --cancel ends it"},
 	{cors.ErrInvalid, http.StatusBadRequest, "invalid_cors_rules", ""},
 	{table.ErrBadConsistency, http.StatusBadRequest, "bad_consistency", ""},
 	{bucket.ErrInvalidKey, http.StatusBadRequest, "invalid_key", ""},
@@ -117,4 +120,9 @@ func errDev() *Error {
 			" it cannot become part of a cluster",
 		Hint: "start a cluster in an empty data folder (granary init --data DIR --zone ZONE) and copy " +
 			"the objects over"}
+}
+
+// errAbsent refuses requests for a part that the Config lacks.
+func errAbsent(what string) *Error {
+	return &Error{Status: http.StatusNotFound, Code: "not_here", Message: "this node " + what}
 }

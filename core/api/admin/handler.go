@@ -34,6 +34,7 @@ func New(c Config) *Handler {
 		h.Garbage = func() int64 { return 0 }
 	}
 	h.routes()
+	h.healthRoutes()
 	return h
 }
 
@@ -101,7 +102,6 @@ func (h *Handler) routes() {
 	route(h, ScopeAdmin, "POST /v1/jobs/{name}/resume", h.resumeJob)
 	route(h, ScopeAdmin, "POST /v1/jobs/{name}/speed", h.speedJob)
 	route(h, ScopeRead, "GET /v1/nodes", h.listNodes)
-	route(h, ScopeRead, "GET /v1/stop-check", h.stopCheck)
 	route(h, ScopeAdmin, "DELETE /v1/nodes/{node}", h.removeNode)
 	route(h, ScopeAdmin, "POST /v1/nodes/{node}/remove-now", h.removeNow)
 	route(h, ScopeAdmin, "POST /v1/nodes/{node}/accept-loss", h.acceptLoss)
@@ -113,6 +113,17 @@ func (h *Handler) routes() {
 	route(h, ScopeAdmin, "POST /v1/backup", h.load)
 	route(h, ScopeAdmin, "POST /v1/init", h.init)
 	route(h, ScopeAdmin, "POST /v1/join", h.join)
+}
+
+// healthRoutes adds the routes that say how full the cluster is, whether all is intact, and what may stop.
+func (h *Handler) healthRoutes() {
+	route(h, ScopeRead, "GET /v1/usage", h.fullness)
+	route(h, ScopeRead, "GET /v1/verify", h.verifications)
+	route(h, ScopeAdmin, "POST /v1/verify", h.beginVerification)
+	route(h, ScopeAdmin, "DELETE /v1/verify", h.cancelVerification)
+	route(h, ScopeRead, "GET /v1/stop-check", h.stopCheck)
+	route(h, ScopeAdmin, "POST /v1/stop-check", h.stopCheck)
+	route(h, ScopeAdmin, "POST /v1/nodes/{node}/restart", h.restartNode)
 }
 
 // note tells the audit of a request.

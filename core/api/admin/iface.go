@@ -11,6 +11,7 @@ import (
 	"granary/core/bucket"
 	"granary/core/copier"
 	"granary/core/cors"
+	"granary/core/health"
 	"granary/core/job"
 	"granary/core/layout"
 	"granary/core/membership"
@@ -18,8 +19,10 @@ import (
 	"granary/core/notify"
 	"granary/core/object"
 	"granary/core/policy"
+	"granary/core/restart"
 	"granary/core/rt"
 	"granary/core/table"
+	"granary/core/verify"
 )
 
 // Limits of one request.
@@ -183,6 +186,11 @@ type Config struct {
 	Webhooks Webhooks
 	// Copies copies buckets to other stores. Nil: nothing does.
 	Copies Copies
+	// Health asks how full the nodes are, and Verifier reads and compares copies. Both or neither are nil.
+	Health   *health.Monitor
+	Verifier *verify.Verifier
+	// Permits lets nodes stop one after the other. Nil: none are given, and no node is restarted.
+	Permits *restart.Permits
 	// Garbage returns the bytes of replaced and deleted objects that still take space. Nil: none do.
 	Garbage func() int64
 	// Joined runs when the node has become a member of a cluster. Nil: nothing does.

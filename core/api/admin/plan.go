@@ -23,7 +23,7 @@ func (h *Handler) planNext(r request, _ none) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
-	in := inputOf(h.Env.Self(), c)
+	in := h.measuredInput(r, c)
 	in.AnyBandwidth = bandwidth
 	report, err := plan.Make(in)
 	if err != nil {
@@ -63,17 +63,29 @@ func inputOf(self rt.NodeID, c membership.Status) plan.Input {
 	return in
 }
 
-// namesOf returns unique names of the members. Members of one name get their ids appended.
+// measuredInput is inputOf with the size of the data, if there is any. So a layout is refused whose
+// capacities cannot hold it.
+func (h *Handler) measuredInput(r request, c membership.Status) plan.Input {
+	in := inputOf(h.Env.Self(), c)
+	if s, err := h.survey(r.ctx); err == nil && c.Layout != nil && s.PartitionBytes() > 0 {
+		in.PartitionBytes = slices.Repeat([]uint64{uint64(s.PartitionBytes())}, c.Layout.Params.Partitions)
+	}
+	return in
+}
+
+// namesOf returns unique names of the members. Members of one name, and removed ones, get their ids appended.
 func namesOf(c membership.Status) map[rt.NodeID]string {
 	count := map[string]int{}
 	for _, n := range c.Nodes {
-		count[n.Member.Name]++
+		if !n.Removed {
+			count[n.Member.Name]++
+		}
 	}
 	names := map[rt.NodeID]string{}
 	for _, n := range c.Nodes {
 		switch name := n.Member.Name; {
 		case name == "":
-		case count[name] > 1:
+		case count[name] > 1 || n.Removed:
 			names[n.ID] = name + "-" + n.ID.Short()
 		default:
 			names[n.ID] = name
@@ -103,7 +115,7 @@ func (h *Handler) apply(r request, in Apply) (Applied, error) {
 	if err != nil {
 		return Applied{}, err
 	}
-	report, err := plan.Make(inputOf(h.Env.Self(), c))
+	report, err := plan.Make(h.measuredInput(r, c))
 	if err != nil {
 		return Applied{}, err
 	}

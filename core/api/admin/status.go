@@ -31,6 +31,9 @@ func (h *Handler) status(r request, _ none) (Status, error) {
 	if s.Survival, err = h.survival(f, c); err != nil {
 		return s, err
 	}
+	if err := h.addHealth(r.ctx, &s); err != nil {
+		return s, err
+	}
 	if h.Blocks != nil {
 		lost, err := h.Blocks.Unavailable()
 		if err != nil {
@@ -75,7 +78,7 @@ func (h *Handler) nodes(f Facts, c membership.Status) []Node {
 		list = append(list, Node{
 			ID: n.ID.String(), Name: n.Member.Name, Address: n.Member.Addr, Zone: string(n.Zone),
 			Capacity: n.Capacity, Partitions: n.Partitions, Self: n.ID == h.Env.Self(),
-			Connected: n.Connected, Disks: diskStates[n.Disks&3],
+			Connected: n.Connected, Disks: diskState(n.Disks), Starts: n.Starts,
 			Connecting: !n.Connected && !n.Removed && f.Uptime < ConnectTime,
 			RTTMillis:  float64(n.RTT) / float64(time.Millisecond), Removed: n.Removed, Lost: n.Lost,
 			Syncing: n.Partitions > 0 && n.Synced < c.Layout.Number, Encrypted: n.Member.Encrypted,
@@ -159,8 +162,13 @@ func (h *Handler) disksOfOthers(c membership.Status) (list []string) {
 	return list
 }
 
-// diskStates are the names of disk states, by number.
-var diskStates = [...]string{"", "full", "failed", "full, failed"}
+// diskState returns the name of a disk state.
+func diskState(s membership.DiskState) string {
+	if s.Full() {
+		s |= membership.DisksFull
+	}
+	return [...]string{"", "full", "failed", "full, failed"}[s&3]
+}
 
 // changeOf describes the migration in progress; nil if there is none.
 func changeOf(c membership.Status) *LayoutChange {

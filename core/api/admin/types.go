@@ -207,6 +207,8 @@ type Node struct {
 	// Syncing says that the node does not hold all data of its role yet. Lost says that it is marked lost.
 	Syncing bool `json:"syncing,omitempty"`
 	Lost    bool `json:"lost,omitempty"`
+	// Starts counts its starts, as far as the node that answers knows.
+	Starts uint64 `json:"starts,omitempty"`
 	// Disks is the state of its disks: full, failed, or both.
 	Disks string `json:"disks,omitempty"`
 	// Encrypted says that it encrypts what it stores.

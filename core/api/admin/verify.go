@@ -31,7 +31,56 @@ type Verify struct {
 	Full bool `json:"full,omitempty"`
 }
 
-func copiesText(s health.Survey) string {
+func (Verify) optional() {}
+
+func (h *Handler) verifications(r request, _ none) (*Integrity, error) {
+	s, err := h.survey(r.ctx)
+	if err != nil {
+		return nil, err
+	}
+	return h.integrity(s), nil
+}
+
+func (h *Handler) beginVerification(r request, in Verify) (*verify.Report, error) {
+	if h.Verifier == nil {
+		return nil, errAbsent("verifies nothing")
+	}
+	return h.Verifier.Begin(r.ctx, in.Bucket, in.Full)
+}
+
+func (h *Handler) cancelVerification(r request, _ none) (Done, error) {
+	if h.Verifier == nil {
+		return Done{}, errAbsent("verifies nothing")
+	}
+	return Done{}, h.Verifier.Cancel(r.ctx)
+}
+
+func (h *Handler) integrity(s health.Survey) *Integrity {
+	last, complete, err := h.Verifier.Latest()
+	out := &Integrity{Degraded: s.Degraded(), Text: degradedText(s), Last: last, Complete: complete,
+		Verified: verifiedText(last, complete)}
+	if err != nil { // a status must not fail for it
+		out.Verified = "not known: " + err.Error()
+	}
+	for _, n := range s.Copies() {
+		out.Partitions += n
+	}
+	out.Spot, out.Full = h.Verifier.Here()
+	return out
+}
+
+// warnings tells of objects that could not be read. A later verification of a part does not end that.
+func (i *Integrity) warnings() []string {
+	for _, r := range []*verify.Report{i.Last, i.Complete} {
+		if r != nil && r.Verdict == verify.Unreadable {
+			return []string{fmt.Sprintf("on %s, %d of the objects had no whole copy in reach: see granary "+
+				"verify --last", r.Ended.Format(time.DateOnly), r.Below(1))}
+		}
+	}
+	return nil
+}
+
+func degradedText(s health.Survey) string {
 	counts, fewest := s.Copies(), 0
 	wanted, degraded := len(counts)-1, s.Degraded()
 	if degraded == 0 {

@@ -28,12 +28,29 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the S3 requests fail: the log has a line about each."
-      - alert: GranaryDiskFillsUp
-        expr: granary_disk_free_bytes / granary_disk_total_bytes < 0.15
+      - alert: GranaryCopiesLacking
+        expr: max(granary_partitions_degraded) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left: add capacity."
+          summary: "{{ $value }} partitions have fewer copies than wanted: see granary status."
+      - alert: GranaryObjectsUnreadable
+        expr: max(granary_verify_unreadable_objects) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} objects had no whole copy in reach: granary verify --last names them."
+      - alert: GranaryFullSoon
+        expr: granary_node_days_left > 0 and granary_node_days_left <= 14
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} will be full within {{ $value }} days: see granary usage."
+      - alert: GranaryDiskFillsUp
+        expr: granary_node_free_bytes / (granary_node_free_bytes + granary_node_used_bytes) <= 0.15
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its space left: add capacity."
       - alert: GranaryDiskFails
         expr: granary_disk_failures_total > 0 or granary_disk_failed_syncs_total > 0
         labels: {severity: critical}

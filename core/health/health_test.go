@@ -1,0 +1,34 @@
+package health
+
+import "testing"
+
+func TestGrowth(t *testing.T) {
+	const day = 24 * 60 * 60
+	for name, c := range map[string]struct {
+		samples []sample
+		want    int64
+	}{
+		"one sample":          {[]sample{{0, 5, 1}}, 0},
+		"two days":            {[]sample{{0, 0, 1}, {day, 900, 1}, {2 * day, 200, 1}}, 100},
+		"shrinking":           {[]sample{{0, 50, 1}, {day, 0, 1}}, -50},
+		"only the last week":  {[]sample{{0, 0, 1}, {day, 9000, 1}, {8 * day, 9070, 1}}, 10},
+		"another layout":      {[]sample{{0, 0, 1}, {day, 9000, 2}, {2 * day, 9010, 2}}, 10},
+		"a clock is set back": {[]sample{{0, 0, 1}, {3 * day, 5, 1}, {day, 10, 1}, {day, 20, 1}}, 20},
+	} {
+		var h history
+		for _, s := range c.samples {
+			h = h.with(s)
+		}
+		if got := h.growth(); got != c.want {
+			t.Errorf("%s: %d a day, want %d", name, got, c.want)
+		}
+	}
+}
+
+// A disk that is smaller than the capacity, or that other programs fill, limits the node.
+func TestSmallDisk(t *testing.T) {
+	got := report{Blocks: 80, Metadata: 10, DiskFree: 10, Growth: 4, Counted: true}.fill(1000)
+	if want := (Fill{Capacity: 1000, Used: 90, Free: 10, Percent: 90, Days: 3, growth: 4}); got != want {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+}

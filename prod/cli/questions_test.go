@@ -1,0 +1,133 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"granary/core/auth"
+	"granary/core/bucket"
+	"granary/core/goldentest"
+	"granary/netsim"
+	"granary/sim/world"
+)
+
+// simulated is a cluster of three sites in the simulator, whose first node answers the command line. a1, b1
+// and c1 store data; a2 stores none yet.
+type simulated struct {
+	*world.World
+	t   *testing.T
+	url string
+	mu  sync.Mutex // held while the world runs
+}
+
+func simulate(t *testing.T) *simulated {
+	topology := netsim.Regular("three", 3, 1, netsim.Path{Delay: 5 * time.Millisecond}, netsim.Path{})
+	topology.Nodes = append(topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
+	o := world.Default(1, topology)
+	o.Capacity, o.Gateways = 20_000_000, []string{"a2"}
+	w, err := world.New(o)
+	s := &simulated{World: w, t: t}
+	s.must(err)
+	t.Cleanup(w.Close)
+	s.must(w.Form())
+	key, err := w.MakeBucket("photos")
+	s.must(err)
+	for i, size := range []int{1000, 3_000_000, 5_000_000} {
+		s.put(key, fmt.Sprintf("/photos/%d.jpg", i), size)
+	}
+	server := httptest.NewServer(s)
+	t.Cleanup(server.Close)
+	s.url = server.URL
+	return s
+}
+
+func (s *simulated) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *simulated) put(key bucket.Key, path string, size int) {
+	var data []byte
+	for i := 0; len(data) < size; i++ {
+		data = fmt.Appendf(data, "%s %999d", path, i)
+	}
+	r, rec := httptest.NewRequest("PUT", path, bytes.NewReader(data[:size])), httptest.NewRecorder()
+	signer := auth.Signer{Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Region: world.Region,
+		Service: "s3"}
+	_, err := signer.Sign(&auth.Request{Method: "PUT", Path: path, Host: r.Host, Header: r.Header,
+		ContentLength: r.ContentLength}, s.Env.Wall(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
+	env, s3, _ := s.Serve(0)
+	env.Go("put", func() { s3.ServeHTTP(rec, r.WithContext(env.Background())) })
+	if s.must(errors.Join(err, s.Sched.Run(10*time.Second))); rec.Header().Get("ETag") == "" {
+		s.t.Fatal(rec.Body)
+	}
+}
+
+// ServeHTTP answers the command line. Some seconds pass after each request.
+func (s *simulated) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := errors.Join(s.Admin(s.Machines[0], w, r), s.Sched.Run(5*time.Second)); err != nil {
+		s.t.Error(err)
+	}
+}
+
+// incidental is what changes with every change of the protocols or formats.
+var incidental = regexp.MustCompile(`\d\d:\d\d|\d+\.\d ms|up \d\w+|cluster  \w+|(?m:^storage .*)`)
+
+// do runs a command of a story: one of granary, or what happens to a machine.
+func (s *simulated) do(words []string) string {
+	if words[0] == "granary" {
+		var out bytes.Buffer
+		code := Main(context.Background(), World{Args: append(words[1:], "--admin", s.url), Out: &out, Err: &out})
+		if code != 0 {
+			fmt.Fprintf(&out, "-- exit %d\n", code)
+		}
+		return strings.ReplaceAll(incidental.ReplaceAllString(out.String(), "…"), "\n\n", "\n.\n")
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m := s.Machines[slices.IndexFunc(s.Machines, func(m *world.Machine) bool { return m.Name == words[0] })]
+	switch words[1] {
+	case "crashes":
+		s.Crash(m)
+	case "starts":
+		s.Start(m)
+	case "loses-its-disk":
+		s.Crash(m)
+		s.LoseBlocks(m)
+		s.Start(m)
+	case "pauses":
+		m.Node.Jobs().Find(words[2]).Pause()
+	case "resumes":
+		m.Node.Jobs().Find(words[2]).Resume()
+	default:
+		s.t.Fatalf("no such event: %q", words)
+	}
+	s.must(s.Sched.Run(time.Minute))
+	return ""
+}
+
+// TestQuestions holds the answers to an operator's questions, from real nodes in trouble. In the stories, a
+// dot stands for an empty line.
+func TestQuestions(t *testing.T) {
+	for _, name := range []string{"healthy", "site-down", "disk-lost", "layout-changing", "all-at-once"} {
+		t.Run(name, func(t *testing.T) {
+			path := filepath.Join("testdata", "questions", name+".txt")
+			goldentest.Check(t, path, goldentest.Replay(t, path, simulate(t).do))
+		})
+	}
+}

@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"granary/core/api/admin"
+)
+
+// TestRollingRestart restarts three processes that began as init and join, and verifies an object afterwards.
+func TestRollingRestart(t *testing.T) {
+	dir := t.TempDir()
+	start := func(name string, args ...string) *process {
+		p := run(t, dir, append(args, "--zone", name, "--data", name, "--name", name, "--s3-listen",
+			"127.0.0.1:0", "--advertise", freePort(t))...)
+		p.await("This process is the node")
+		return p
+	}
+	ok := func(want string, args ...string) []string {
+		t.Helper()
+		code, text := run(t, dir, append(args, "--data", "a")...).exit()
+		found := regexp.MustCompile(want).FindStringSubmatch(text)
+		if code != 0 || found == nil {
+			t.Fatalf("%q: exit %d: %s", args, code, text)
+		}
+		return found
+	}
+	first := start("a", "init", "--sites", "3")
+	tokens := first.await(`(?s)(granary-join-\S+).*(granary-join-\S+)`)
+	all := []*process{first, start("b", "join", tokens[1]), start("c", "join", tokens[2])}
+	for _, name := range []string{"a", "b", "c"} {
+		awaitReady(t, dir, name)
+	}
+	key := ok(`key id   (\S+)\nsecret   (\S+)`, "key", "create", "ci")
+	ok("", "bucket", "create", "photos", "--owner", "ci")
+	putAndGet(t, awaitReady(t, dir, "a"), key[1], key[2], "photos")
+	rolling := run(t, dir, "node", "restart", "--rolling", "--data", "a")
+	rolling.await(`1 of 3`)
+	rolling.await(`2 of 3`)
+	if code, text := rolling.exit(); code != 0 || !strings.Contains(text, "a has restarted (3 of 3)") {
+		t.Fatalf("exit %d: %s", code, text)
+	}
+	for _, p := range all {
+		p.await(`granary \S+ runs on`)
+	}
+	ok("yes", "node", "stop-check", "--dry-run", "--wait", waitMax.String())
+	report := ok(`(?s).*`, "verify", "--full", "--wait", "--json")[0]
+	if err := os.WriteFile(filepath.Join(dir, "report"), []byte(report), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ok(`(?s)1 with 3 copies in 3 sites.*signature matches`, "verify", "--check", "report")
+}
+
+func TestInitAsksForSites(t *testing.T) {
+	for typed, want := range map[string]int{"\n": 3, "5\n": 3, "2\n": 0, "many\n": -1, "0\n": -1, "": -1} {
+		var said strings.Builder
+		zones, err := initCmd{Replicas: 3}.minZones(&app{World: World{In: strings.NewReader(typed), Err: &said}},
+			true)
+		if err != nil {
+			zones = -1
+		}
+		if zones != want || strings.Contains(said.String(), "can stop the cluster") != (want == 0) {
+			t.Errorf("%q: %d zones, %v, want %d: %s", typed, zones, err, want, &said)
+		}
+	}
+}
+
+func TestNextStepAfterJoin(t *testing.T) {
+	for want, n := range map[string]admin.Node{
+		"Next: granary key create":  {Self: true, Capacity: 1, Partitions: 1},
+		"Next: granary layout plan": {Self: true, Capacity: 1},
+		"Next: granary status":      {Self: true, Capacity: 1, Partitions: 1, Syncing: true},
+	} {
+		var said strings.Builder
+		s := admin.Status{Ready: true, Nodes: []admin.Node{n}}
+		if n.Syncing {
+			s.Stored = &admin.Stored{Buckets: 1}
+		}
+		if err := (&app{World: World{Out: &said}}).joined(s); err != nil || !strings.Contains(said.String(), want) {
+			t.Errorf("%v: %s; want %s", err, &said, want)
+		}
+	}
+}

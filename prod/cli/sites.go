@@ -1,0 +1,34 @@
+package cli
+
+import (
+	"bufio"
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// minZones returns the number of zones that a new cluster waits for. If no flag says how many sites there
+// will be, and a person is there, it asks.
+func (c initCmd) minZones(a *app, person bool) (int, error) {
+	sites := c.Sites
+	if sites == 0 && c.MinZones == 0 && c.From == "" && c.Replicas > 1 && person {
+		fmt.Fprintf(a.Err, "In how many sites will the machines be? [%d] ", c.Replicas)
+		line, err := bufio.NewReader(a.In).ReadString('\n')
+		if sites, line = c.Replicas, strings.TrimSpace(line); line != "" {
+			sites, err = strconv.Atoi(line)
+		}
+		if err != nil || sites < 1 {
+			return 0, usageError{fmt.Errorf("%q is no number of sites: want 1 or more", line)}
+		}
+	}
+	switch {
+	case sites < 0:
+		return 0, usageError{fmt.Errorf("--sites %d: want 1 or more", sites)}
+	case sites >= c.Replicas:
+		return c.Replicas, nil
+	case sites == 1 || sites == 2:
+		fmt.Fprintf(a.Err, "With %s, the loss of a site can stop the cluster: it takes three to survive that. "+
+			"Sites can be added later.\n", plural(sites, "site"))
+	}
+	return c.MinZones, nil // 0 spreads the copies over sites that come later, too
+}

@@ -1,0 +1,187 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"granary/core/api/admin"
+	"granary/core/verify"
+)
+
+type verifyCmd struct {
+	Bucket string `arg:"" optional:"" help:"Only this bucket."`
+	Full   bool   `xor:"mode" help:"Read everything, as a job. Without: a spot check of up to a minute."`
+	Wait   bool   `help:"With --full: wait for the result."`
+	Last   bool   `xor:"mode" help:"Read nothing: show the latest results, and what is running."`
+	Cancel bool   `xor:"mode" help:"End the verifications that run on this node."`
+	Check  string `xor:"mode" placeholder:"FILE" help:"Check the signature of a report that --json printed."`
+}
+
+// Run verifies objects. It fails unless they are intact.
+func (c verifyCmd) Run(a *app) error {
+	switch {
+	case (c.Bucket != "" || c.Wait) && (c.Last || c.Cancel || c.Check != ""):
+		return usageError{errors.New("--last, --cancel and --check take neither a bucket nor --wait")}
+	case c.Check != "":
+		return a.checkReport(c.Check)
+	case c.Last:
+		return a.lastVerifications()
+	case c.Cancel:
+		if err := a.ask("DELETE", "/v1/verify", nil, nil); err != nil {
+			return err
+		}
+		return a.print(admin.Done{}, func() { a.printf("no verification runs on this node any more\n") })
+	}
+	r := &verify.Report{}
+	if err := a.ask("POST", "/v1/verify", admin.Verify{Bucket: c.Bucket, Full: c.Full}, r); err != nil {
+		return err
+	}
+	if c.Full && !c.Wait {
+		return a.print(r, func() {
+			a.printf("the job verify has begun: granary job list shows the time left, and granary verify " +
+				"--last the result\n")
+		})
+	}
+	return c.await(a, r)
+}
+
+// await prints the result of a verification that has begun.
+func (c verifyCmd) await(a *app, begun *verify.Report) error {
+	if isTerminal(a.Err) {
+		fmt.Fprintln(a.Err, "reading and comparing the copies…")
+	}
+	for ; ; a.pause() {
+		var now admin.Integrity
+		if err := a.ask("GET", "/v1/verify", nil, &now); err != nil {
+			return err
+		}
+		r := now.Spot
+		if c.Full {
+			r = now.Full
+		}
+		if r == nil || !r.Began.Equal(begun.Began) {
+			return errors.New("the verification was cancelled, or its node restarted: see granary verify --last")
+		}
+		if r.Running() {
+			continue
+		}
+		if err := a.print(r, func() { a.verification(r) }); err != nil || r.Verdict == verify.Intact {
+			return err
+		}
+		return errors.New(verdictAdvice[r.Verdict])
+	}
+}
+
+// verdictAdvice says what to do after each bad verdict.
+var verdictAdvice = map[verify.Verdict]string{
+	verify.Degraded: "copies are lacking. Nodes that are up repair theirs: see granary status, and verify " +
+		"again later",
+	verify.Unknown: "not all buckets could be read: granary status names the nodes that are down",
+	verify.Unreadable: "some objects cannot be read. Bring back nodes and disks that are away; if there are " +
+		"none, see granary block lost",
+}
+
+func (a *app) lastVerifications() error {
+	var now admin.Integrity
+	if err := a.ask("GET", "/v1/verify", nil, &now); err != nil {
+		return err
+	}
+	return a.print(now, func() {
+		a.integrity(&now)
+		shown := map[string]bool{}
+		for _, r := range []*verify.Report{now.Last, now.Complete, now.Full} {
+			if r != nil && !shown[string(r.Signature)] {
+				shown[string(r.Signature)] = true
+				a.printf("\n")
+				a.verification(r)
+			}
+		}
+	})
+}
+
+func (a *app) checkReport(path string) error {
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	r, err := verify.Parse(raw)
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return a.print(r, func() {
+		a.verification(r)
+		a.printf("\nThe signature matches. Compare the id with that of your node: granary node list --json\n")
+	})
+}
+
+// integrity prints the lines of the status that say whether all is intact.
+func (a *app) integrity(i *admin.Integrity) {
+	if i != nil {
+		a.printf("copies   %s\nverified %s\n", i.Text, i.Verified)
+	}
+}
+
+// verdictLine returns the first line of a report.
+func verdictLine(r *verify.Report) string {
+	switch r.Verdict {
+	case verify.Intact:
+		return "intact: each object that was read has " + admin.CopiesText(r.Wanted)
+	case verify.Degraded:
+		return fmt.Sprintf("DEGRADED: fewer than %s of %s; none is lost", admin.CopiesText(r.Wanted),
+			plural(int(r.Below(r.Wanted)), "object"))
+	case verify.Unreadable:
+		return "UNREADABLE: no whole copy in reach of " + plural(int(r.Below(1)), "object")
+	case verify.Unknown:
+		return "UNKNOWN: " + plural(r.Unlisted, "bucket") + " could not be listed"
+	}
+	return "running since " + day(r.Began) + " UTC"
+}
+
+func (a *app) verification(r *verify.Report) {
+	scope := plural(r.Buckets, "bucket")
+	if r.Bucket != "" {
+		scope = "bucket " + r.Bucket
+	}
+	if r.Sample {
+		scope += ": a sample; granary verify --full reads all"
+	} else if r.Unlisted == 0 && !r.Running() {
+		scope += ": all there are"
+	}
+	a.printf("%s\nread     %s, %s, of %s\n", verdictLine(r), plural(int(r.Objects), "object"),
+		approx(r.Bytes), scope)
+	for _, c := range r.Classes {
+		a.printf("         %d with %s in %s\n", c.Objects, admin.CopiesText(c.Copies), plural(c.Sites, "site"))
+	}
+	if r.Changed > 0 {
+		a.printf("         %d more were replaced or deleted meanwhile\n", r.Changed)
+	}
+	for _, text := range r.Errors {
+		a.printf("not read %s\n", text)
+	}
+	if !r.Running() {
+		a.printf("when     %s to %s UTC\nsigned   by %s, id %s\n", day(r.Began), day(r.Ended), r.Node, r.Signer())
+	}
+	a.faultsOf(r)
+}
+
+// faultsOf prints the nodes and the objects of a report that lack copies.
+func (a *app) faultsOf(r *verify.Report) {
+	if len(r.Nodes) > 0 {
+		t := a.table("\nROWS AND BLOCKS ON", "DAMAGED", "MISSING", "NO ANSWER")
+		for _, n := range r.Nodes {
+			t.row(n.Node, n.Damaged, n.Missing, n.Unanswered)
+		}
+		t.end("")
+	}
+	if len(r.Worst) > 0 {
+		t := a.table("\nCOPIES", "SITES", "BUCKET", "KEY", "VERSION")
+		for _, o := range r.Worst {
+			t.row(o.Copies, o.Sites, o.Bucket, fmt.Sprintf("%q", o.Key), o.Version)
+		}
+		t.end("")
+	}
+	if more := r.Below(r.Wanted) - int64(len(r.Worst)); more > 0 {
+		a.printf("and %d more\n", more)
+	}
+}

@@ -1,0 +1,81 @@
+package world
+
+import (
+	"context"
+	"encoding/json"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/restart"
+	"granary/core/rt"
+	"granary/sim/sched"
+)
+
+// Of three nodes that ask at the same moment, one may stop. The next may when that one is back, or has not
+// stopped in time.
+func TestOneStopsAtATime(t *testing.T) {
+	for seed := range uint64(5) {
+		w, c := withBucket(t, threeSites(seed))
+		w.mustRun(t, 5*time.Second)
+		var may []int
+		w.within(t, func(ctx context.Context) error {
+			return rt.Each(ctx, w.Env, "ask", 3, 3, func(ctx context.Context, i int) error {
+				rec, s := httptest.NewRecorder(), admin.StopCheck{}
+				err := w.admin(ctx, w.Machines[i], rec, httptest.NewRequest("POST", "/v1/stop-check", nil))
+				if json.Unmarshal(rec.Body.Bytes(), &s); s.May {
+					may = append(may, i)
+				}
+				return err
+			})
+		})
+		if len(may) != 1 {
+			t.Fatalf("seed %d: the nodes %v may stop", seed, may)
+		}
+		first, second := w.Machines[may[0]], w.Machines[(may[0]+1)%3]
+		asks := func(method, path string, waitsFor *Machine) {
+			t.Helper()
+			s := answerOf[admin.StopCheck](c, method, path, "")
+			if s.May != (waitsFor == nil) || !s.May && !strings.Contains(s.Until, "permit of "+waitsFor.Name) {
+				t.Fatalf("seed %d: %s %s: %+v", seed, method, path, s)
+			}
+		}
+		asks("POST", "/v1/nodes/"+second.Name+"/restart", first)
+		asks("POST", "/v1/nodes/"+first.Name+"/restart", nil)
+		if w.mustRun(t, 20*time.Second); first.boots != 2 || second.boots != 1 {
+			t.Fatalf("seed %d: %d and %d starts", seed, first.boots, second.boots)
+		}
+		asks("GET", "/v1/stop-check?node="+first.Name, nil) // which gives no permit
+		asks("POST", "/v1/stop-check?zone="+second.Zone, nil)
+		asks("GET", "/v1/stop-check?node="+first.Name, second)
+		w.mustRun(t, restart.PermitTime)
+		asks("POST", "/v1/stop-check?node="+first.Name, nil)
+	}
+}
+
+// A request for what is not there is no failure in the log. Other refusals are.
+func TestNotFoundIsNotLogged(t *testing.T) {
+	o, failures := threeSites(1), 0
+	o.Sched.Log = func(l sched.Line) { failures += strings.Count(l.String(), "request failed") }
+	_, c := withBucket(t, o)
+	c.expect(404, "GET", "/photos/none", nil)
+	c.expect(400, "GET", "/photos/none?partNumber=x", nil)
+	if failures != 1 {
+		t.Errorf("%d lines", failures)
+	}
+}
+
+// A revoked key leaves the description of its buckets, at all nodes.
+func TestRevokedKeyLeavesBuckets(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
+	answerOf[admin.Key](c, "POST", "/v1/keys", `{"name":"ben"}`)
+	before := answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/allow", `{"key":"ben","read":true}`)
+	answerOf[admin.Done](c, "DELETE", "/v1/keys/ben", "")
+	w.mustRun(t, time.Second)
+	after := answerOf[admin.Bucket](c.from(2), "GET", "/v1/buckets/photos", "")
+	if len(before.Grants) != 2 || len(after.Grants) != 1 {
+		t.Errorf("before %v, after %v", before.Grants, after.Grants)
+	}
+}

@@ -1,0 +1,125 @@
+package world
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/table"
+)
+
+func (c *client) fullness() admin.Fullness {
+	c.t.Helper()
+	c.w.mustRun(c.t, 5*time.Second)
+	return answerOf[admin.Fullness](c, "GET", "/v1/usage", "")
+}
+
+// The room that is promised can be used, and no more. A warning comes first, and a larger capacity helps.
+func TestCapacityIsALimit(t *testing.T) {
+	const size = 500_000
+	o := threeSites(1)
+	o.Capacity = 20 * size
+	w, c := withBucket(t, o)
+	for i := range int64(20) {
+		f := c.fullness()
+		if left := (20 - i) * size; f.Room > left || f.Room < left-size/5 || (len(f.Warnings) > 0) != (i >= 17) {
+			t.Fatalf("with %d objects: room for %d, warnings %q", i, f.Room, f.Warnings)
+		}
+		c.store(fmt.Sprint(i), size)
+	}
+	for _, m := range w.Machines[:2] {
+		w.Crash(m)
+		w.Start(m)
+	}
+	w.mustRun(t, 30*time.Second)
+	c.expect(507, "PUT", "/photos/large", unique("large", size))
+	c.expect(507, "PUT", "/photos/small", []byte("small"))
+	c.expect(200, "GET", "/photos/0", nil)
+	c.expect(204, "DELETE", "/photos/0", nil)
+	if s := answerOf[admin.Status](c, "GET", "/v1/status", ""); s.Space.Room != 0 ||
+		!strings.Contains(s.Survival.Text, "stopped now: writes") {
+		t.Errorf("room for %d; survives %s", s.Space.Room, s.Survival.Text)
+	}
+
+	number := w.Machines[0].Node.Cluster().LayoutNumber()
+	c.ok(w.stage(w.Machines[0], w.Machines[0], 10*size))
+	if _, text := operator(t, w, 0, "POST", "/v1/layout/apply", `{"yes":true}`, nil); !strings.Contains(text,
+		"no_room") {
+		t.Errorf("a capacity below the data: %s", text)
+	}
+	for _, m := range w.Machines {
+		c.ok(w.stage(w.Machines[0], m, 40*size))
+	}
+	answerOf[admin.Applied](c, "POST", "/v1/layout/apply", "")
+	w.mustSettle(t, number)
+	if f := c.fullness(); f.Nodes[0].Percent != 50 {
+		t.Errorf("with twice the capacity: %+v", f.Nodes)
+	}
+	c.store("large", size)
+}
+
+// A small node takes no more than its capacity by repairs either. The partitions that it lacks are counted.
+func TestSmallNodeStaysBehind(t *testing.T) {
+	w, c := withBucket(t, threeSites(2))
+	small, number := w.Machines[2], w.Machines[0].Node.Cluster().LayoutNumber()
+	for i := range uint64(2) { // twice, so that the former capacity does not hold for a while
+		c.ok(w.stage(small, small, 1_000_000+int64(i)))
+		c.ok(w.apply(small))
+		w.mustSettle(t, number+i)
+	}
+	for i := range 5 {
+		w.mustRun(t, 3*time.Second)
+		c.store(fmt.Sprint(i), 500_000)
+	}
+	w.mustRun(t, 3*time.Minute)
+	if i := answerOf[admin.Integrity](c, "GET", "/v1/verify", ""); i.Degraded != 3 ||
+		len(small.Disk.Files()) != 2 || c.fullness().Limit != small.Name {
+		t.Errorf("%d blocks on the small node; %s", len(small.Disk.Files()), i.Text)
+	}
+}
+
+// The space of a deleted object comes free although the nodes restart more often than it has to wait.
+func TestSpaceIsFreedAcrossRestarts(t *testing.T) {
+	o := threeSites(3)
+	o.GC = table.GCAfter(6 * time.Minute)
+	w, c := withBucket(t, o)
+	c.store("k", 1_000_000)
+	before := c.fullness()
+	c.expect(204, "DELETE", "/photos/k", nil)
+	for i := range 24 {
+		w.Kill(w.Machines[i%3])
+		w.Start(w.Machines[i%3])
+		w.mustRun(t, time.Minute)
+	}
+	if after := c.fullness(); after.Room < before.Room+990_000 {
+		t.Errorf("before %+v, after %+v", before.Nodes, after.Nodes)
+	}
+}
+
+// A megabyte in an hour fills 240 MB in ten days. A restart does not forget that.
+func TestForecast(t *testing.T) {
+	o := threeSites(4)
+	o.Topology.Nodes, o.Replicas, o.Capacity = o.Topology.Nodes[:1], 1, 240_000_000
+	w, c := withBucket(t, o)
+	for i := range 3 {
+		c.store(fmt.Sprint(i), 1_000_000)
+		w.mustRun(t, time.Hour)
+	}
+	w.Crash(w.Machines[0])
+	w.Start(w.Machines[0])
+	if f := c.fullness(); f.Days != 10 || !strings.Contains(fmt.Sprint(f.Warnings), "full within 10 days") {
+		t.Errorf("%+v, warnings %q", f.Space, f.Warnings)
+	}
+}
+
+// A member that joins again, with a new disk, has the capacity that it was given.
+func TestRejoinKeepsCapacity(t *testing.T) {
+	w, _ := withBucket(t, threeSites(5))
+	w.opts.Capacity /= 2
+	w.lose(t, w.Machines[1], w.Machines[0])
+	if staged := w.Machines[0].Node.Cluster().Status().Pending; len(staged) > 0 {
+		t.Errorf("staged: %+v", staged)
+	}
+}

@@ -1,0 +1,291 @@
+package world
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/zeebo/blake3"
+
+	"granary/core/api/admin"
+	"granary/core/block"
+	"granary/core/bucket"
+	"granary/core/migration/mover"
+	"granary/core/table"
+	"granary/core/table/repair"
+	"granary/core/verify"
+	"granary/netsim"
+)
+
+// threeSites returns the options of the nodes a1, b1 and c1, in three zones near each other.
+func threeSites(seed uint64) Options {
+	return Default(seed, netsim.Regular("near", 3, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
+}
+
+// unique returns content that shares no block with that of another name.
+func unique(name string, size int) []byte {
+	data := make([]byte, size)
+	rand.NewChaCha8(blake3.Sum256([]byte(name))).Read(data)
+	return data
+}
+
+// store writes an object, and returns the hash of its last block.
+func (c *client) store(key string, size int) block.Hash {
+	c.t.Helper()
+	data := unique(key, size)
+	c.expect(200, "PUT", "/photos/"+key, data)
+	return blake3.Sum256(data[size/block.SizeMax*block.SizeMax:])
+}
+
+// answerOf returns the answer of the admin API at the client's machine.
+func answerOf[T any](c *client, method, path, body string) (out T) {
+	c.t.Helper()
+	if code, text := operator(c.t, c.w, c.at, method, path, body, &out); code != http.StatusOK {
+		c.t.Fatalf("%s %s: %d %s", method, path, code, text)
+	}
+	return out
+}
+
+// verify runs a verification, and returns its report.
+func (c *client) verify(request string) *verify.Report {
+	c.t.Helper()
+	answerOf[verify.Report](c, "POST", "/v1/verify", request)
+	return c.verified()
+}
+
+// verified waits for the end of verifications, and returns the latest report.
+func (c *client) verified() *verify.Report {
+	c.t.Helper()
+	c.ok(c.w.Sched.RunUntil(time.Hour, func() bool {
+		spot, full := c.w.Machines[c.at].Node.Verifier().Here()
+		return !spot.Running() && !full.Running()
+	}))
+	return answerOf[admin.Integrity](c, "GET", "/v1/verify", "").Last
+}
+
+// finds compares a report with its verdict and counts, then its nodes, then its worst objects.
+func (c *client) finds(r *verify.Report, want ...string) {
+	c.t.Helper()
+	got := []string{string(r.Verdict)}
+	for _, class := range r.Classes {
+		got[0] += fmt.Sprintf(", %d with %d in %d", class.Objects, class.Copies, class.Sites)
+	}
+	for _, n := range r.Nodes {
+		got = append(got, fmt.Sprintf("%.2s: %d damaged, %d missing, %d unanswered", n.Node, n.Damaged,
+			n.Missing, n.Unanswered))
+	}
+	for _, o := range r.Worst {
+		got = append(got, fmt.Sprintf("%s: %d", o.Key, o.Copies))
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		c.t.Errorf("report (-want +got):\n%s%q", diff, r.Errors)
+	}
+}
+
+// Damage of which no node knows is found, with its object and its node, and repaired if a copy is left.
+func TestVerifyFindsDamage(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
+	m := w.Machines
+	c.store("a-small", 100)
+	c.store("empty", 0)
+	once, twice, all := c.store("once", 2<<20+5), c.store("twice", padding), c.store("thrice", padding)
+	r := c.verify("")
+	c.finds(r, "intact, 5 with 3 in 3")
+	if want := int64(100 + 2<<20 + 5 + 2*padding); r.Bytes != want || !r.Complete() {
+		t.Errorf("%+v, want all %d bytes", r, want)
+	}
+
+	draws := []uint64{0, 300} // the first record from the key on, and the bit
+	m[2].kv.FlipBitFrom(m[2].rowsOf(table.Content)[0], func() (n uint64) { n, draws = draws[0], draws[1:]; return })
+	m[1].Disk.FlipBit(once, 9)
+	m[0].Disk.BreakSector(twice)
+	m[1].Disk.FlipBit(twice, 77)
+	for _, one := range m {
+		one.Disk.FlipBit(all, 1)
+		one.Node.Jobs().Find(block.ResyncJob).Pause()
+	}
+	c.finds(c.verify(`{"full":true}`), "unreadable, 1 with 3 in 3, 2 with 2 in 2, 1 with 1 in 1, 1 with 0 in 0",
+		"a1: 2 damaged, 0 missing, 0 unanswered", "b1: 3 damaged, 0 missing, 0 unanswered",
+		"c1: 2 damaged, 0 missing, 0 unanswered", "thrice: 0", "twice: 1", "a-small: 2", "once: 2")
+	s := answerOf[admin.Status](c.from(2), "GET", "/v1/status", "")
+	if s.Integrity.Degraded != 3 || !strings.Contains(fmt.Sprint(s.Warnings), "1 of the objects had no whole") {
+		t.Errorf("another node says %+v, and warns %q", s.Integrity, s.Warnings)
+	}
+
+	c.expect(204, "DELETE", "/photos/thrice", nil)
+	for _, one := range m {
+		one.Node.Jobs().Find(block.ResyncJob).Resume()
+	}
+	w.mustRun(t, 30*time.Second)
+	c.finds(c.verify(""), "intact, 4 with 3 in 3")
+}
+
+// A node that missed writes has no trace of them, so no scrub finds that. An older version is no copy either.
+func TestVerifyFindsMissedWrites(t *testing.T) {
+	o := threeSites(2)
+	o.Resting = true
+	w, c := withBucket(t, o)
+	c.store("replaced", 10)
+	w.mustRun(t, time.Second)
+	w.Crash(w.Machines[2])
+	w.mustRun(t, 20*time.Second)
+	c.store("new", padding)
+	c.store("replaced", 20)
+	lacks := func(faults string) {
+		t.Helper()
+		c.finds(c.verify(`{"full":true}`), "degraded, 2 with 2 in 2", "c1: 0 damaged, "+faults, "new: 2",
+			"replaced: 2")
+	}
+	lacks("0 missing, 3 unanswered")
+	w.mustRun(t, 2*time.Minute)
+	w.Start(w.Machines[2])
+	w.mustRun(t, 20*time.Second)
+	lacks("3 missing, 0 unanswered")
+	w.Wake()
+	w.mustRun(t, 3*time.Minute)
+	c.finds(c.verify(""), "intact, 2 with 3 in 3")
+}
+
+// Former versions are read, and every part of an object.
+func TestVerifyVersionsAndParts(t *testing.T) {
+	w, c := withBucket(t, threeSites(3))
+	null := c.store("k", padding)
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	c.store("k", padding+1)
+	c.expect(204, "DELETE", "/photos/k", nil)
+	_, id, _ := strings.Cut(c.expect(200, "POST", "/photos/parts?uploads", nil).Body.String(), "<UploadId>")
+	id, _, _ = strings.Cut(id, "<")
+	list, last := "", unique("last", 7)
+	for i, data := range [][]byte{unique("first", 5<<20+1), last} { // a block more than the size suggests
+		a := c.expect(200, "PUT", fmt.Sprintf("/photos/parts?partNumber=%d&uploadId=%s", i+1, id), data)
+		list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", i+1, a.Header().Get("ETag"))
+	}
+	c.expect(200, "POST", "/photos/parts?uploadId="+id,
+		[]byte("<CompleteMultipartUpload>"+list+"</CompleteMultipartUpload>"))
+	w.mustRun(t, time.Second)
+	w.Machines[1].Disk.FlipBit(null, 3)
+	w.Machines[1].Disk.FlipBit(blake3.Sum256(last), 3)
+	c.finds(c.verify(`{"bucket":"photos","full":true}`), "degraded, 1 with 3 in 3, 2 with 2 in 2",
+		"b1: 2 damaged, 0 missing, 0 unanswered", "k: 2", "parts: 2")
+}
+
+// manySize is the size of the objects of manyObjects.
+const manySize = 33 << 10
+
+// manyObjects returns a world with 600 objects, which take several pages and rounds. At its first machine, a
+// round takes 20 seconds.
+func manyObjects(t *testing.T) (*World, *client) {
+	w, c := withBucket(t, threeSites(4))
+	for i := range 600 {
+		c.store(fmt.Sprintf("folder/%03d", i), manySize)
+	}
+	for _, job := range []string{verify.SpotJob, verify.FullJob} {
+		w.Machines[0].Node.Jobs().Find(job).SetSpeed(128 * manySize / 20)
+	}
+	return w, c
+}
+
+// A spot check ends in time, and says if it is a sample. It can begin at any object.
+func TestSpotCheck(t *testing.T) {
+	w, c := manyObjects(t)
+	if r := c.verify(""); !r.Sample || r.Objects == 0 || r.Objects >= 600 || r.Ended.Sub(r.Began) > time.Minute {
+		t.Errorf("slowly: %+v", r)
+	}
+	if i := answerOf[admin.Integrity](c, "GET", "/v1/verify", ""); i.Complete != nil {
+		t.Errorf("a sample counts as complete: %s", i.Verified)
+	}
+	c.finds(c.from(1).verify(""), "intact, 600 with 3 in 3")
+	c.ok(w.OnBucket("photos", func(_ context.Context, _ *bucket.Store, b bucket.Bucket) error {
+		for _, rank := range []uint64{0, 1, 99, 100, 377, 599, 607} {
+			key, err := w.Machines[0].Node.Objects().KeyAt(b.ID, rank)
+			if err != nil || string(key) != fmt.Sprintf("folder/%03d", rank%600) {
+				t.Errorf("rank %d: %q, %v", rank, key, err)
+			}
+		}
+		return nil
+	}))
+}
+
+// A full verification counts each object once, whatever happens meanwhile. It says so if it could not list.
+func TestFullVerification(t *testing.T) {
+	w, c := manyObjects(t)
+	begin := func() {
+		answerOf[verify.Report](c, "POST", "/v1/verify", `{"full":true}`)
+		w.mustRun(t, 30*time.Second)
+	}
+	begin()
+	if code, text := operator(t, w, 0, "POST", "/v1/verify", `{"full":true}`, nil); code != 409 {
+		t.Errorf("a second one: %d %s", code, text)
+	}
+	c.store("folder/400", manySize)
+	c.expect(204, "DELETE", "/photos/folder/401", nil)
+	c.finds(c.verified(), "intact, 598 with 3 in 3")
+
+	begin()
+	w.Crash(w.Machines[1])
+	w.Crash(w.Machines[2])
+	w.mustRun(t, 15*time.Minute)
+	w.Start(w.Machines[1])
+	w.Start(w.Machines[2])
+	w.mustRun(t, 3*time.Minute)
+	if r := c.verified(); r.Verdict != verify.Unknown || r.Complete() {
+		t.Errorf("without a quorum: %+v", r)
+	}
+
+	begin()
+	answerOf[admin.Done](c, "DELETE", "/v1/verify", "")
+	begin()
+	w.Crash(w.Machines[0])
+	w.Start(w.Machines[0])
+	w.mustRun(t, time.Second)
+	if _, r := w.Machines[0].Node.Verifier().Here(); !r.Running() || r.Objects == 0 {
+		t.Fatalf("after a crash: %+v", r)
+	}
+	if unsound, err := w.Check(); err != nil || len(unsound) > 0 {
+		t.Error(unsound, err)
+	}
+	r := c.verified()
+	if c.finds(r, "intact, 599 with 3 in 3"); r.Bytes != 599*manySize {
+		t.Errorf("%d bytes", r.Bytes)
+	}
+}
+
+// A new replica that has not copied its data is no fault while the former one has it.
+func TestVerifyDuringMigration(t *testing.T) {
+	w, c := spareWorld(t, 5)
+	c.store("k", padding)
+	m := w.Machines
+	for _, one := range m {
+		one.Node.Jobs().Find(repair.AntiEntropyJob).Pause()
+	}
+	m[4].Node.Jobs().Find(mover.JobName).Pause()
+	c.ok(errors.Join(w.stage(m[0], m[0], -1), w.stage(m[0], m[4], 1<<40), w.apply(m[0])))
+	c.finds(c.verify(""), "intact, 1 with 3 in 3")
+	number := m[0].Node.Cluster().LayoutNumber()
+	m[4].Node.Jobs().Find(mover.JobName).Resume()
+	w.mustSettle(t, number-1)
+	c.finds(c.verify(""), "intact, 1 with 3 in 2")
+}
+
+// A report is signed by its node, and cannot be changed.
+func TestReportIsSigned(t *testing.T) {
+	w, c := withBucket(t, threeSites(6))
+	c.store("k", 1)
+	raw, err := json.MarshalIndent(c.from(1).verify(""), "", " ")
+	c.ok(err)
+	if r, err := verify.Parse(raw); err != nil || r.Signer() != w.Machines[1].ID {
+		t.Errorf("%+v, %v", r, err)
+	}
+	changed := bytes.Replace(raw, []byte(`"sites": 3`), []byte(`"sites": 4`), 1)
+	if _, err := verify.Parse(changed); !errors.Is(err, verify.ErrSignature) {
+		t.Errorf("changed: %v", err)
+	}
+}
