@@ -1,6 +1,6 @@
 // Command console serves the console of a simulated cluster on loopback, and prints a link that signs in.
-// Time in the cluster passes only while it answers, so it stays in its state. The scripts beside this file
-// check and time the console in Chromium.
+// Time in the cluster passes only while it answers, so it stays in its state. POST /tick lets a second pass.
+// The scripts beside this file check and time the console in Chromium.
 package main
 
 import (
@@ -39,7 +39,11 @@ func main() {
 		httptest.NewRequest("POST", "/v1/sessions", strings.NewReader(`{"scope":"admin"}`)))
 	fmt.Print(link.Body)
 	go func() { check(http.Serve(s3, console.CrossOrigin(at.URL, c.bridge(c.Machines[0].Node.S3())))) }()
-	check(http.Serve(pages, console.Pages(at.S3, c.bridge(api.Guarded()))))
+	http.Handle("/", console.Pages(at.S3, c.bridge(api.Guarded())))
+	http.HandleFunc("POST /tick", func(http.ResponseWriter, *http.Request) {
+		c.on(c.Machines[0], func(ctx context.Context) { check(c.Machines[0].Env.Sleep(ctx, time.Second)) })
+	})
+	check(http.Serve(pages, nil))
 }
 
 // cluster is a simulated cluster whose first node serves real requests, one at a time.
@@ -62,15 +66,13 @@ func (c *cluster) on(m *world.Machine, f func(context.Context)) {
 
 // admin returns the admin API of the first node.
 func (c *cluster) admin(at admin.Console) (api *admin.Handler) {
-	m, n := c.Machines[0], c.Machines[0].Node
+	m := c.Machines[0]
+	facts := func(context.Context) admin.Facts {
+		return admin.Facts{Version: "simulated", Name: m.Name, Uptime: m.Env.Now(), S3Region: world.Region,
+			MetadataFsync: true, BlocksFsync: true}
+	}
 	c.on(m, func(context.Context) {
-		config := admin.Config{Env: n.Env(), Cluster: n.Cluster(), Buckets: n.Buckets(), Ready: n.Serving,
-			Jobs: n.Jobs(), Blocks: n.Blocks(), Usage: n.Quotas(), Console: at}
-		config.Facts = func(context.Context) admin.Facts {
-			return admin.Facts{Version: "simulated", Name: m.Name, Uptime: m.Env.Now(),
-				S3Region: world.Region, MetadataFsync: true, BlocksFsync: true}
-		}
-		api = admin.New(config)
+		api = m.Node.Admin(admin.Config{Facts: facts, Ready: m.Node.Serving, Console: at})
 	})
 	return api
 }

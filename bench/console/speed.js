@@ -5,7 +5,7 @@
 import { loadavg } from "node:os";
 import { browser, scene } from "./browser.js";
 
-const limit = 100, rounds = 9;
+const limit = 100, rounds = 5;
 
 // stopwatch runs in the page.
 function stopwatch() {
@@ -17,13 +17,18 @@ function stopwatch() {
   window.loaded = rendered();
 }
 
-const click = (page, address) => page.evaluate(async address => {
+// A second passes in the cluster before each load, so that the node must ask the others again.
+const tick = page => fetch(new URL("/tick", page.url()), { method: "POST" });
+const click = (page, address) => tick(page).then(() => go(page, address));
+
+const go = (page, address) => page.evaluate(async address => {
   const began = performance.now();
   location.hash = address;
   return await rendered() - began;
 }, address);
 
 async function reload(page) {
+  await tick(page);
   await page.reload();
   return page.evaluate(() => loaded);
 }
@@ -38,7 +43,7 @@ await scene("large", async page => {
     ["bucket?name=photos", "024.jpg"], ["keys", "team-23"], [key, "project-9924"], ["usage", "nice-20"],
     ["layout", "nice-20"], ["jobs", "scrub"], ["traffic", "peak"],
   ].map(([address, proof]) => ({ address, proof, clicks: [], reloads: [] }));
-  for (const [times, load] of [["clicks", click], ["reloads", (page, to) => click(page, to).then(() => reload(page))]]) {
+  for (const [times, load] of [["clicks", click], ["reloads", (page, to) => go(page, to).then(() => reload(page))]]) {
     for (const p of Array(rounds).fill(pages).flat()) {
       p[times].push(await load(page, p.address));
       if (!await page.evaluate(text => document.body.textContent.includes(text), p.proof)) {

@@ -2,6 +2,8 @@
 // cluster agrees on. The command line is its client, and uses the types of this package.
 //
 //	GET    /v1/status                  the state of the node and the cluster, with warnings
+//	GET    /v1/usage                   how full nodes, sites, buckets and keys are
+//	GET    /v1/verify                  whether all is intact; POST begins a verification, DELETE ends it
 //	GET    /v1/buckets                 POST creates one
 //	GET    /v1/buckets/{name}          DELETE deletes it; POST …/allow and …/deny change grants
 //	PUT    /v1/buckets/{name}/policy   sets its policy; POST …/explain says whether a request is allowed
@@ -20,6 +22,8 @@
 //	GET    /v1/blocks/lost             blocks that are on no reachable node; ?after=HASH goes on
 //	POST   /v1/blocks/mark-lost        marks blocks lost that no member has
 //	GET    /v1/nodes                   POST issues a join token; DELETE /v1/nodes/{node} removes one
+//	GET    /v1/stop-check              whether ?node= or ?zone= may stop; POST also gives a permit to stop
+//	POST   /v1/nodes/{node}/restart    restarts a node, if it may stop
 //	GET    /v1/tokens                  POST creates a token of this API; DELETE /v1/tokens/{name} revokes it
 //	POST   /v1/sessions                makes a link that signs in to the console; DELETE ends all sessions
 //	POST   /v1/session                 exchanges a link's code for a session; GET shows it, DELETE ends it

@@ -40,6 +40,7 @@ func New(c Config) *Handler {
 	}
 	h.sessions = sessions{env: c.Env, lock: c.Env.NewLock()}
 	h.routes()
+	h.healthRoutes()
 	h.consoleRoutes()
 	return h
 }
@@ -108,7 +109,6 @@ func (h *Handler) routes() {
 	route(h, ScopeAdmin, "POST /v1/jobs/{name}/resume", h.resumeJob)
 	route(h, ScopeAdmin, "POST /v1/jobs/{name}/speed", h.speedJob)
 	route(h, ScopeRead, "GET /v1/nodes", h.listNodes)
-	route(h, ScopeRead, "GET /v1/stop-check", h.stopCheck)
 	route(h, ScopeAdmin, "DELETE /v1/nodes/{node}", h.removeNode)
 	route(h, ScopeAdmin, "POST /v1/nodes/{node}/remove-now", h.removeNow)
 	route(h, ScopeAdmin, "POST /v1/nodes/{node}/accept-loss", h.acceptLoss)
@@ -122,12 +122,24 @@ func (h *Handler) routes() {
 	route(h, ScopeAdmin, "POST /v1/join", h.join)
 }
 
+// healthRoutes adds the routes that say how full the cluster is, whether all is intact, and what may stop.
+func (h *Handler) healthRoutes() {
+	route(h, ScopeRead, "GET /v1/usage", h.fullness)
+	route(h, ScopeRead, "GET /v1/verify", h.verifications)
+	route(h, ScopeAdmin, "POST /v1/verify", h.beginVerification)
+	route(h, ScopeAdmin, "DELETE /v1/verify", h.cancelVerification)
+	route(h, ScopeRead, "GET /v1/stop-check", h.stopCheck)
+	route(h, ScopeAdmin, "POST /v1/stop-check", h.stopCheck)
+	route(h, ScopeAdmin, "POST /v1/nodes/{node}/restart", h.restartNode)
+}
+
 // note tells the audit of a request. e is nil if it succeeded.
 func (h *Handler) note(r *http.Request, verified bool, e *Error) {
 	if h.Audit != nil {
 		e = cmp.Or(e, &Error{Status: http.StatusOK})
 		h.Audit(audit.Entry{API: "admin", From: cmp.Or(r.RemoteAddr, "@"), Key: bearerOf(r).Name,
-			Verified: verified, Operation: r.Method + " " + r.URL.RequestURI(), Status: e.Status, Error: e.Code})
+			Verified: verified, Operation: r.Method + " " + r.URL.RequestURI(), Status: e.Status,
+			Error: e.Code})
 	}
 }
 

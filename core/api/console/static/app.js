@@ -88,6 +88,7 @@ function signIn() {
 }
 
 addEventListener("refresh", show);
+addEventListener("click", () => say(""));
 addEventListener("hashchange", () => {
   for (const open of document.querySelectorAll("dialog")) open.close();
   shown = null;

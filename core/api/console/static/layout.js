@@ -49,7 +49,7 @@ function preview(r) {
       fact("Holds", size(r.usable.after_bytes), "Now: " + size(r.usable.before_bytes)),
       fact("Moves", count(moves.replicas, "replica"), size(moves.bytes) + (moves.measured ? "" : " if it is full") +
         (moves.seconds ? ", in " + duration(moves.seconds) : ""))),
-    r.warnings.map(notice("warn")), h("p", capital(r.limit.text)),
+    r.warnings.map(notice("warn")), h("p", `Capacity: ${r.limit.text}.`),
     h("small.row.legend", "Partitions that", [["kept", "stay"], ["good", "come"], ["leaves", "go"]]
       .map(([tone, text]) => [bar([tone, 1]), text])),
     picture(r.nodes)];

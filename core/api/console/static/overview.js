@@ -16,13 +16,14 @@ export default async function () {
     h("div.answers",
       answer("What may fail now?", survival(s.survival), command`granary status`),
       answer("May this node stop?", mayStop(stop), command`granary node stop-check`),
-      answer("Is everything intact?", integrity(s.integrity), command`granary verify`,
+      answer("Is everything intact?", integrity(s), command`granary verify`,
         s.integrity && may("admin") && button("Verify now", verify, "link")),
       answer("How full is it?", fullness(s.space), command`granary usage`, link("#usage", "Details"))),
     migration(s.cluster.layout_change),
     s.warnings.length && section("Warnings", null, h("div.card", h("ul", s.warnings.map(w => h("li", capital(w)))))),
     section("Sites and nodes", command`granary node list`,
-      h("div.cards", byZone(s.nodes.filter(n => !n.removed)).map(([zone, list]) => site(s, zone, list))))];
+      h("div.cards", byZone(s.nodes.filter(n => !n.removed)).map(([zone, list]) => site(s, zone, list))),
+      h("small", "Each mark is about one loss alone: one site, or one node."))];
 }
 
 const answer = (question, [tone, short, ...details], ...footer) => h("section.card",
@@ -45,8 +46,9 @@ function mayStop({ error, may_stop, nodes, stops, until }) {
     until ? "wait until " + until : "that is always so with this layout"];
 }
 
-function integrity(i) {
+function integrity({ integrity: i, survival }) {
   if (!i) return noLayout;
+  if (!survival.loss) return ["plain", "Not known yet", "the node is still connecting"];
   const found = verdict => [i.last, i.last_complete].some(report => report?.verdict === verdict);
   const running = [i.spot, i.full].find(report => report && !report.ended);
   const short = found("unreadable") ? ["bad", "Objects were unreadable"] :
@@ -54,7 +56,7 @@ function integrity(i) {
     found("degraded") ? ["warn", "Copies were missing"] :
     i.last?.verdict !== "intact" ? ["plain", "Not verified yet"] :
     ["good", i.last_complete ? "Yes" : "Yes, as far as verified"];
-  return [...short, i.text, "verified " + i.verified,
+  return [...short, i.text, i.last ? "verified " + i.verified : "last verification: " + i.verified.replace(/^never.*/, "none"),
     running && `a verification is running, and has read ${count(running.objects, "object")}`];
 }
 
@@ -94,8 +96,10 @@ function risk({ loss, stopped }, needed) {
 
 function site(s, zone, list) {
   const down = list.every(n => !n.connected && !n.connecting);
-  const verdict = down ? ["bad", "down"] : risk(s.survival, s.survival.needed_zones?.includes(zone));
-  return h("div.card", h("div.spread", h("h3", zone || "Without a site"), state(...verdict)),
+  const { needed_zones = [], needed_nodes = [] } = s.survival;
+  const needed = needed_zones.includes(zone) || list.some(n => needed_nodes.includes(n.id));
+  const verdict = down ? ["bad", "down"] : risk(s.survival, needed);
+  return h("div.card", h("div.spread", h("h3", zone || "Without a role"), zone && state(...verdict)),
     h("div.nodes", list.map(n => node(s, n))));
 }
 

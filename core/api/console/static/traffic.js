@@ -6,8 +6,9 @@ import { command, h, needs, number, section, size, state, table, time, title } f
 export const live = true;
 
 const plots = [
-  ["Requests", "requests", number, "grain"], ["Received", "received_bytes", size, "grain"],
-  ["Sent", "sent_bytes", size, "grain"], ["Refused", "refused", number, "warn"], ["Failed", "failed", number, "bad"],
+  ["Requests", "requests", number, "grain"], ["Refused", "refused", number, "warn"],
+  ["Failed", "failed", number, "bad"],
+  ["Received", "received_bytes", size, "grain"], ["Sent", "sent_bytes", size, "grain"],
 ];
 
 export default async function () {
@@ -25,7 +26,7 @@ function plot(name, values, format, tone) {
   return h("div.card",
     h("div.spread", h("h3", name), h("span.figure", format(values.reduce((a, b) => a + b)))),
     h("div.plot." + tone, values.map(v => h("span", { style: { height: Math.ceil(100 * v / (most || 1)) + "%" } }))),
-    h("div.spread", h("small", "−1 h"), h("small", `peak: ${format(most)} a minute`), h("small", "now")));
+    h("div.spread", h("small", "−1 h"), h("small", `peak ${format(most)}/min`), h("small", "now")));
 }
 
 const row = r => [
