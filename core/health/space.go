@@ -156,44 +156,38 @@ func (s Survey) freeAtRest(n membership.NodeStatus, now Fill, perPartition int64
 	switch {
 	case now.Unknown:
 		return max(0, now.Capacity-share), true
-	case s.cluster.Change != nil || n.Synced < s.cluster.Layout.Number || len(r.Lacking) > 0:
+	case !s.settled(n):
 		return max(0, min(now.Capacity, now.Used+r.DiskFree)-r.Metadata-share), true
 	}
 	return now.Free, false
 }
 
+// settled reports whether a node has told its use, and holds all data of its partitions.
+func (s Survey) settled(n membership.NodeStatus) bool {
+	r := s.reports[n.ID]
+	return r.Counted && len(r.Lacking) == 0 && s.cluster.Change == nil && n.Synced >= s.cluster.Layout.Number
+}
+
 // PartitionBytes estimates the size of the blocks in one partition. Hashes spread blocks evenly, so each node
-// with all its data tells it. Other nodes tell less.
+// tells it. A settled one may tell too much, for blocks that it has given away; another one too little.
 func (s Survey) PartitionBytes() (size int64) {
+	var settled []int64
+	partitions := s.cluster.Layout.Params.Partitions
 	for _, n := range s.cluster.Nodes {
 		held := n.Partitions
 		if was := s.cluster.Before; was != nil {
-			held = max(held, len(was.Partitions(n.ID))*s.cluster.Layout.Params.Partitions/was.Params.Partitions)
+			held = max(held, len(was.Partitions(n.ID))*partitions/was.Params.Partitions)
 		}
-		if held > 0 {
-			size = max(size, s.reports[n.ID].Blocks/int64(held))
+		if held == 0 {
+			continue
 		}
+		told := s.reports[n.ID].Blocks / int64(held)
+		if size = max(size, told); s.settled(n) {
+			settled = append(settled, told)
+		}
+	}
+	if len(settled) > 0 {
+		return slices.Min(settled)
 	}
 	return size
-}
-
-// Copies counts the partitions by their whole copies: entry i is the number of those with i copies. The last
-// entry counts those with all that the layout wants. A copy is whole if its node can be reached, is in sync,
-// and knows of no missing block in it.
-func (s Survey) Copies() []int {
-	parts, wanted := s.cluster.Needs.Parts, s.cluster.Layout.Params.Replicas
-	counts := make([]int, wanted+1)
-	for p, needs := range parts {
-		first, _ := layout.Partition(p).Range(len(parts))
-		counts[min(wanted, layout.Count(needs.Read.Set.Nodes, func(id rt.NodeID) bool {
-			_, lacks := slices.BinarySearch(s.reports[id].Lacking, first)
-			return needs.Read.Counts(id) && !lacks
-		}))]++
-	}
-	return counts
-}
-
-// Degraded counts the partitions with fewer whole copies than the layout wants.
-func (s Survey) Degraded() int {
-	return len(s.cluster.Needs.Parts) - s.Copies()[s.cluster.Layout.Params.Replicas]
 }

@@ -61,6 +61,7 @@ type walk struct {
 
 // step does the next small part of the work, and reports whether there is more.
 func (w *walk) step(ctx context.Context) (more bool, err error) {
+	w.leaveIfLate(w.end)
 	switch {
 	case len(w.page) > 0:
 		if err := w.round(ctx); err != nil {
@@ -70,7 +71,6 @@ func (w *walk) step(ctx context.Context) (more bool, err error) {
 		w.leaveIfLate(w.bucketEnd)
 	case w.next != nil:
 		err = w.list(ctx)
-		w.leaveIfLate(w.end)
 	case len(w.rest) == 0:
 		return false, nil
 	case w.spot && w.Env.Now() >= w.end:

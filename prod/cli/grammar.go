@@ -76,7 +76,7 @@ type grammar struct {
 		Invite     inviteCmd         `cmd:"" help:"Issue a token with which one more machine can join."`
 		Remove     nodeRemoveCmd     `cmd:"" help:"Remove a member for good."`
 		StopCheck  nodeStopCheckCmd  `cmd:"" help:"Say whether a node, or a zone, may stop now."`
-		Restart    nodeRestartCmd    `cmd:"" help:"Restart this node, or all in turn, each when it may stop."`
+		Restart    nodeRestartCmd    `cmd:"" help:"Restart this node, or all in turn, when that is safe."`
 		AcceptLoss nodeAcceptLossCmd `cmd:"" help:"Declare the data of a node lost for good."`
 	} `cmd:"" help:"Members of the cluster."`
 	Block struct {

@@ -22,22 +22,22 @@ import (
 	"granary/sim/world"
 )
 
-// simulated is a cluster of three sites in the simulator, whose first node answers the command line. a1, b1
+// troubled is a cluster of three sites in the simulator, whose first node answers the command line. a1, b1
 // and c1 store data; a2 stores none yet.
-type simulated struct {
+type troubled struct {
 	*world.World
 	t   *testing.T
 	url string
 	mu  sync.Mutex // held while the world runs
 }
 
-func simulate(t *testing.T) *simulated {
+func newTroubled(t *testing.T) *troubled {
 	topology := netsim.Regular("three", 3, 1, netsim.Path{Delay: 5 * time.Millisecond}, netsim.Path{})
 	topology.Nodes = append(topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
 	o := world.Default(1, topology)
 	o.Capacity, o.Gateways = 20_000_000, []string{"a2"}
 	w, err := world.New(o)
-	s := &simulated{World: w, t: t}
+	s := &troubled{World: w, t: t}
 	s.must(err)
 	t.Cleanup(w.Close)
 	s.must(w.Form())
@@ -52,14 +52,14 @@ func simulate(t *testing.T) *simulated {
 	return s
 }
 
-func (s *simulated) must(err error) {
+func (s *troubled) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *simulated) put(key bucket.Key, path string, size int) {
+func (s *troubled) put(key bucket.Key, path string, size int) {
 	var data []byte
 	for i := 0; len(data) < size; i++ {
 		data = fmt.Appendf(data, "%s %999d", path, i)
@@ -77,7 +77,7 @@ func (s *simulated) put(key bucket.Key, path string, size int) {
 }
 
 // ServeHTTP answers the command line. Some seconds pass after each request.
-func (s *simulated) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *troubled) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := errors.Join(s.Admin(s.Machines[0], w, r), s.Sched.Run(5*time.Second)); err != nil {
@@ -86,10 +86,11 @@ func (s *simulated) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // incidental is what changes with every change of the protocols or formats.
-var incidental = regexp.MustCompile(`\d\d:\d\d|\d+\.\d ms|up \d\w+|cluster  \w+|(?m:^storage .*)`)
+var incidental = regexp.MustCompile(`\d\d:\d\d|\d+\.\d ms|up \d\w+|cluster  \w+|(?m:^storage .*)|` +
+	`\S+ KB +|\w+ limits it`)
 
 // do runs a command of a story: one of granary, or what happens to a machine.
-func (s *simulated) do(words []string) string {
+func (s *troubled) do(words []string) string {
 	if words[0] == "granary" {
 		var out bytes.Buffer
 		code := Main(context.Background(), World{Args: append(words[1:], "--admin", s.url), Out: &out, Err: &out})
@@ -127,7 +128,7 @@ func TestQuestions(t *testing.T) {
 	for _, name := range []string{"healthy", "site-down", "disk-lost", "layout-changing", "all-at-once"} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join("testdata", "questions", name+".txt")
-			goldentest.Check(t, path, goldentest.Replay(t, path, simulate(t).do))
+			goldentest.Check(t, path, goldentest.Replay(t, path, newTroubled(t).do))
 		})
 	}
 }

@@ -243,6 +243,7 @@ func TestFullVerification(t *testing.T) {
 	begin()
 	answerOf[admin.Done](c, "DELETE", "/v1/verify", "")
 	begin()
+	w.mustRun(t, 30*time.Second)
 	w.Crash(w.Machines[0])
 	w.Start(w.Machines[0])
 	w.mustRun(t, time.Second)

@@ -50,6 +50,14 @@ func (h *Handler) survey(ctx context.Context) (health.Survey, error) {
 	return h.Health.Survey(ctx)
 }
 
+// surveyed returns the state of the cluster, with the blocks that nodes lack if that is known.
+func (h *Handler) surveyed(ctx context.Context) membership.Status {
+	if s, err := h.survey(ctx); err == nil {
+		return s.Status()
+	}
+	return h.Cluster.Status()
+}
+
 // addHealth adds to a status how full the cluster is, and whether all is intact.
 func (h *Handler) addHealth(ctx context.Context, to *Status) error {
 	s, err := h.survey(ctx)

@@ -12,7 +12,7 @@ import (
 )
 
 func (h *Handler) status(r request, _ none) (Status, error) {
-	f, c := h.Facts(r.ctx), h.Cluster.Status()
+	f, c := h.Facts(r.ctx), h.surveyed(r.ctx)
 	scheme := "http"
 	if f.S3TLS {
 		scheme = "https"

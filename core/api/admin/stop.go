@@ -15,7 +15,7 @@ import (
 // stopCheck says whether a node, or all nodes of a zone, may stop now. Without a query it is about this node.
 // By POST, they get permits with a yes.
 func (h *Handler) stopCheck(r request, _ none) (StopCheck, error) {
-	c, query := h.Cluster.Status(), r.http.URL.Query()
+	c, query := h.surveyed(r.ctx), r.http.URL.Query()
 	nodes, err := h.toStop(c, query.Get("node"), query.Get("zone"))
 	if err != nil {
 		return StopCheck{}, err
@@ -30,7 +30,7 @@ func (h *Handler) stopCheck(r request, _ none) (StopCheck, error) {
 
 // restartNode restarts a node if it may stop, as this node and that one see it.
 func (h *Handler) restartNode(r request, _ none) (StopCheck, error) {
-	c := h.Cluster.Status()
+	c := h.surveyed(r.ctx)
 	nodes, err := h.toStop(c, r.http.PathValue("node"), "")
 	if err != nil {
 		return StopCheck{}, err
@@ -125,6 +125,9 @@ func until(c membership.Status, lost func(rt.NodeID) bool) string {
 	wait(namesWhere(c, func(n membership.NodeStatus) bool {
 		return stores(n) && n.Disks.Full()
 	}), " has room on its disks", " have room on their disks")
+	if slices.ContainsFunc(c.Needs.Parts, func(n outage.Needs) bool { return len(n.Whole) > 0 }) {
+		list = append(list, "missing blocks are fetched")
+	}
 	if c.Change != nil {
 		list = append(list, fmt.Sprintf("the migration to layout version %d has ended", c.Change.To))
 	}

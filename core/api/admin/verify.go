@@ -89,8 +89,12 @@ func degradedText(s health.Survey) string {
 	for counts[fewest] == 0 {
 		fewest++
 	}
-	return fmt.Sprintf("%d of %d partitions have fewer than %s in reach; the worst have %s", degraded,
+	text := fmt.Sprintf("%d of %d partitions have fewer than %s in reach; the worst have %s", degraded,
 		degraded+counts[wanted], CopiesText(wanted), CopiesText(fewest))
+	if names := namesWhere(s.Status(), s.Lacks); len(names) > 0 {
+		text += "; blocks are missing on " + listNames(names)
+	}
+	return text
 }
 
 // CopiesText returns a number of copies in words.

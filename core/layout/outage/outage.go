@@ -26,6 +26,8 @@ func (q Quorum) met(lost func(rt.NodeID) bool) bool {
 type Needs struct {
 	Read  Quorum
 	Write []Quorum
+	// Whole are the replicas that have all blocks, if others lack some. Reads need one of them, too.
+	Whole []rt.NodeID
 }
 
 func (n Needs) writable(lost func(rt.NodeID) bool) bool {
@@ -57,7 +59,9 @@ func (e Effect) plus(o Effect) Effect {
 // Of returns what the requests of a version need once every node is up and has its data.
 func Of(v *layout.Version) Cluster {
 	all := func(rt.NodeID) bool { return true }
-	needs := func(s layout.Set) Needs { return Needs{Quorum{s.Reading(), all}, []Quorum{{s, all}}} }
+	needs := func(s layout.Set) Needs {
+		return Needs{Read: Quorum{s.Reading(), all}, Write: []Quorum{{s, all}}}
+	}
 	c := Cluster{Global: needs(v.Voters()), Zones: Zones(v)}
 	for p := range layout.Partition(v.Params.Partitions) {
 		first, _ := p.Range(v.Params.Partitions)
@@ -103,7 +107,7 @@ func (c Cluster) everything() Effect { return Effect{len(c.Parts), len(c.Parts),
 
 // effect is that on one partition.
 func (n Needs) effect(lost func(rt.NodeID) bool) (e Effect) {
-	if !n.Read.met(lost) {
+	if !n.Read.met(lost) || len(n.Whole) > 0 && layout.Count(n.Whole, lost) == len(n.Whole) {
 		e.Reads = 1
 	}
 	if !n.writable(lost) {
