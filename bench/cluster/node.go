@@ -107,7 +107,7 @@ func (n *Node) Run(ctx context.Context, args ...string) (string, error) {
 		err = fmt.Errorf("%w: %s", err, strings.TrimSpace(string(exit.Stderr)))
 	}
 	if err != nil {
-		return string(out), fmt.Errorf("granary %s: %w", strings.Join(args, " "), err)
+		return string(out), fmt.Errorf("%s %s: %w", filepath.Base(n.binary), strings.Join(args, " "), err)
 	}
 	return string(out), nil
 }

@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,41 +13,75 @@ import (
 	"granary/bench/report"
 )
 
-// compare measures an older build and this one in turns, and prints the medians of each cell and their ratio.
-// Times on one machine drift by more than most changes are worth; ratios within a run do not.
-func (b *bench) compare(ctx context.Context, before string, rounds int, out string) error {
-	older := &bench{plan: b.plan, binary: before, folder: b.folder, unsigned: b.unsigned, only: b.only}
-	for _, build := range []*bench{older, b} {
-		build.cellsOnly = true
+// compare measures this build, an older one and Garage in turns; an empty path leaves one out. It prints the
+// medians of each cell and their ratios. Times on one machine drift by more than most changes are worth;
+// ratios within a run do not.
+func (b *bench) compare(ctx context.Context, before, garage string, rounds int, out string) (err error) {
+	b.cellsOnly = true
+	all := []*bench{b}
+	for _, path := range []string{before, garage} {
+		if path == "" {
+			continue
+		}
+		other := *b
+		other.garage = path == garage
+		if other.binary, err = filepath.Abs(path); err != nil {
+			return err
+		}
+		all = append(all, &other)
 	}
 	for round := range rounds {
-		for _, build := range []*bench{older, b} {
+		for _, build := range all {
 			fmt.Printf("round %d: %s\n", round+1, build.binary)
-			for _, part := range []func(context.Context) error{build.one, build.three} {
-				if err := part(ctx); err != nil {
-					return err
-				}
+			if err := errors.Join(build.one(ctx), build.three(ctx)); err != nil {
+				return err
+			}
+			if n := build.results.failed; n > 0 {
+				return fmt.Errorf("%s: %d operations failed", build.binary, n)
 			}
 		}
 	}
-	if n := older.results.failed + b.results.failed; n > 0 {
-		return fmt.Errorf("%d operations failed", n)
+	for _, other := range all[1:] {
+		err = errors.Join(err, b.reportRatios(ctx, other, rounds, out))
 	}
-	text := fmt.Sprintf("# This build and the one before\n\n"+
-		"Written by `go run ./bench/load -before FILE`. %s.\n\n"+
-		"%d rounds, in which both builds had turns; medians of the rounds. A ratio below 1 is an\n"+
-		"improvement.\n\n%s", b.results.machine, rounds, ratios(older.results.rows, b.results.rows))
+	return err
+}
+
+// reportRatios prints the comparison with another binary, and writes it into the folder out, if there is one.
+func (b *bench) reportRatios(ctx context.Context, other *bench, rounds int, out string) error {
+	name, title := "before", "an older one"
+	if other.garage {
+		name, title = "garage", "Garage"
+	}
+	version, err := other.version(ctx)
+	if err != nil {
+		return err
+	}
+	text := fmt.Sprintf("# This build and %s\n\nWritten by `go run ./bench/load -%s FILE -time %v`. %s.\n\n"+
+		"The other binary is %s.\nBoth sync what they acknowledge. They had turns in %d rounds; the numbers are "+
+		"medians of the rounds.\nBelow a ratio of 1 this build is better.\n\n%s", title, name, b.perCell,
+		b.results.machine, version, rounds, ratios(other.results.rows, b.results.rows))
 	fmt.Print("\n", text)
 	if out == "" {
 		return nil
 	}
-	return os.WriteFile(filepath.Join(out, "before.md"), []byte(text), 0o644)
+	return os.WriteFile(filepath.Join(out, name+".md"), []byte(text), 0o644)
+}
+
+// version returns what the binary says of itself.
+func (b *bench) version(ctx context.Context) (string, error) {
+	ask := "version"
+	if b.garage {
+		ask = "--version"
+	}
+	out, err := exec.CommandContext(ctx, b.binary, ask).Output()
+	return strings.Join(strings.Fields(string(out)), " "), err
 }
 
 // ratios returns a table with a line for each cell.
 func ratios(before, now []row) string {
-	columns := []string{"nodes", "operation", "size", "clients", "CPU ms/op before", "now", "ratio",
-		"p50 ms before", "now", "ratio"}
+	columns := []string{"nodes", "operation", "size", "clients", "CPU ms/op, other", "this", "ratio",
+		"p50 ms, other", "this", "ratio"}
 	var lines [][]string
 	seen := map[string]bool{}
 	for _, r := range now {

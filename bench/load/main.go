@@ -2,9 +2,12 @@
 // of all server processes, throughput, latency, memory and start-up. It also measures the speed of the
 // simulator. Writes are durable, as by default. The results go to a Markdown table and CSV files, with a
 // description of the machine.
+//
+// With -before or -garage it measures several binaries in turns, and prints ratios.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -23,7 +26,7 @@ import (
 type plan struct {
 	perCell    time.Duration // the shortest duration of one measurement
 	bigOps     int           // the most operations with objects of 64 MiB
-	deletes    int           // the fewest deletions, because CPU time is counted in steps of 10 ms
+	deletes    int           // the fewest deletions
 	listedKeys int
 	batches    int           // of 1,000 rows each, for the start on many rows
 	idle       time.Duration // before the memory is read
@@ -47,7 +50,10 @@ type bench struct {
 	only     string
 	results  results
 
+	counts []int // the numbers of concurrent clients
+
 	cellsOnly bool // neither memory nor start-up
+	garage    bool // the binary is Garage
 }
 
 func main() {
@@ -58,7 +64,7 @@ func main() {
 }
 
 func run() (err error) {
-	b := &bench{plan: wholePlan}
+	b := &bench{plan: wholePlan, counts: []int{1, 16}}
 	quick := flag.Bool("quick", false, "measure for about a minute only, with rough results")
 	out := flag.String("out", "bench/results", "folder of the results; empty: only print them")
 	parent := flag.String("folder", "",
@@ -66,12 +72,19 @@ func run() (err error) {
 	flag.StringVar(&b.binary, "granary", "bin/granary", "path of the binary")
 	flag.StringVar(&b.only, "only", "", "measure only what contains this, for example: three PUT 4 KiB")
 	before := flag.String("before", "", "path of an older binary: measure both in turns, and print ratios")
-	rounds := flag.Int("rounds", 3, "with -before: turns of each binary")
+	garage := flag.String("garage", "", "path of Garage 2: measure both in turns, and print ratios")
+	rounds := flag.Int("rounds", 3, "with -before or -garage: turns of each binary")
+	clients := flag.Int("clients", 0, "number of concurrent clients; 0: 1, then 16")
+	perCell := flag.Duration("time", 0, "duration of one measurement (5s)")
 	flag.BoolVar(&b.keep, "keep", false, "keep data folders and logs")
 	flag.BoolVar(&b.unsigned, "unsigned", false, "do not sign bodies")
 	flag.Parse()
 	if *quick {
 		b.plan = quickPlan
+	}
+	b.perCell = cmp.Or(*perCell, b.perCell)
+	if *clients > 0 {
+		b.counts = []int{*clients}
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -87,8 +100,8 @@ func run() (err error) {
 		return err
 	}
 	fmt.Println(b.results.machine)
-	if *before != "" {
-		return b.compare(ctx, *before, *rounds, *out)
+	if *before != "" || *garage != "" {
+		return b.compare(ctx, *before, *garage, *rounds, *out)
 	}
 	for _, part := range []func(context.Context) error{b.one, b.three, b.startUp, b.simulator} {
 		if err := part(ctx); err != nil {
@@ -107,6 +120,9 @@ func run() (err error) {
 // one measures a single node.
 func (b *bench) one(ctx context.Context) error {
 	return b.store(ctx, "one", func(o cluster.Options) (*cluster.Cluster, error) {
+		if b.garage {
+			return startGarage(ctx, o, 1)
+		}
 		c, took, err := cluster.Dev(ctx, o)
 		if err == nil {
 			b.results.addFact("start-up of one node, new folder", "%.0f ms", report.Millis(took))
@@ -117,8 +133,20 @@ func (b *bench) one(ctx context.Context) error {
 
 // three measures three nodes in three zones of this machine.
 func (b *bench) three(ctx context.Context) error {
-	three := func(o cluster.Options) (*cluster.Cluster, error) { return cluster.Three(ctx, o) }
-	return b.store(ctx, "three", three)
+	return b.store(ctx, "three", func(o cluster.Options) (*cluster.Cluster, error) {
+		if b.garage {
+			return startGarage(ctx, o, 3)
+		}
+		return cluster.Three(ctx, o)
+	})
+}
+
+func startGarage(ctx context.Context, o cluster.Options, nodes int) (*cluster.Cluster, error) {
+	g, err := cluster.Garage(ctx, o, nodes)
+	if err != nil {
+		return nil, err
+	}
+	return &g.Cluster, nil
 }
 
 // starter starts a store.

@@ -38,9 +38,6 @@ var sizes = []struct {
 
 const bigSize = 64 << 20
 
-// counts are the numbers of concurrent clients.
-var counts = []int{1, 16}
-
 // cell is one measurement.
 type cell struct {
 	op      string
@@ -91,7 +88,7 @@ func (s *store) size(ctx context.Context, name string, bytes int64) error {
 	if bytes == bigSize {
 		most = s.bigOps
 	}
-	for _, n := range counts {
+	for _, n := range s.counts {
 		var mu sync.Mutex
 		err := s.measure(ctx, cell{"PUT", name, bytes, n, most}, func(i int, client *minio.Core) error {
 			key := fmt.Sprintf("%s/%d/%07d", name, n, i)
@@ -118,7 +115,7 @@ func (s *store) size(ctx context.Context, name string, bytes int64) error {
 			}
 		}
 	}
-	for _, n := range counts {
+	for _, n := range s.counts {
 		err := s.measure(ctx, cell{"GET", name, bytes, n, most}, func(i int, client *minio.Core) error {
 			return s.get(ctx, client, keys[rand.IntN(len(keys))], bytes)
 		})
@@ -157,7 +154,7 @@ func (s *store) deleteAll(ctx context.Context, name string, keys []string) error
 	if !s.wanted(s.name + " DELETE " + name) {
 		return nil
 	}
-	for i := 0; len(keys) < len(counts)*s.deletes; i++ {
+	for i := 0; len(keys) < len(s.counts)*s.deletes; i++ {
 		to := fmt.Sprintf("%s/copy/%d", name, i)
 		if _, err := s.clients[0].CopyObject(ctx, bucket, keys[0], bucket, to, nil, minio.CopySrcOptions{},
 			minio.PutObjectOptions{}); err != nil {
@@ -165,8 +162,8 @@ func (s *store) deleteAll(ctx context.Context, name string, keys []string) error
 		}
 		keys = append(keys, to)
 	}
-	for i, n := range counts {
-		mine := keys[i*len(keys)/len(counts) : (i+1)*len(keys)/len(counts)]
+	for i, n := range s.counts {
+		mine := keys[i*len(keys)/len(s.counts) : (i+1)*len(keys)/len(s.counts)]
 		err := s.measure(ctx, cell{"DELETE", name, 0, n, len(mine)}, func(i int, client *minio.Core) error {
 			return client.RemoveObject(ctx, bucket, mine[i], minio.RemoveObjectOptions{})
 		})
@@ -196,7 +193,7 @@ func (s *store) list(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, n := range counts {
+	for _, n := range s.counts {
 		err := s.measure(ctx, cell{"LIST", "1,000 keys", 0, n, 0}, func(_ int, client *minio.Core) error {
 			after := listKey(rand.IntN(s.listedKeys - listPage))
 			page, err := client.ListObjectsV2(bucket, "list/", after, "", "", listPage)

@@ -1,0 +1,131 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// garageConfig has Garage's defaults, except that writes are synced, as those of granary are.
+const garageConfig = `metadata_dir = "%[1]s/meta"
+data_dir = "%[1]s/data"
+metadata_fsync = true
+data_fsync = true
+replication_factor = %[2]d
+rpc_bind_addr = %[3]q
+rpc_public_addr = %[3]q
+rpc_secret = %[4]q
+
+[s3_api]
+s3_region = %[5]q
+api_bind_addr = %[6]q
+
+[admin]
+api_bind_addr = %[7]q
+admin_token = %[4]q
+`
+
+// GarageCluster is a cluster of Garage 2, the store that granary is compared with. Clients, usage and signals
+// work as for granary. Node.Run runs commands of Garage.
+type GarageCluster struct {
+	Cluster
+	Admin string // URL of the admin API of one node
+	Token string // of the admin API
+}
+
+// Garage starts nodes of Garage, each in its own zone and with a copy of all data, and makes a key.
+// o.Binary is the path of garage.
+func Garage(ctx context.Context, o Options, nodes int) (*GarageCluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
+	defer cancel()
+	g := &GarageCluster{Token: randomHex(32)}
+	g.Key = Key{ID: "GK" + randomHex(12), Secret: randomHex(32)}
+	err := os.MkdirAll(o.Folder, 0o700)
+	for len(g.Nodes) < nodes && err == nil {
+		err = g.addNode(ctx, o, nodes)
+	}
+	if err == nil {
+		err = g.open(ctx)
+	}
+	if err != nil {
+		return nil, errors.Join(err, g.Close())
+	}
+	return g, nil
+}
+
+func randomHex(bytes int) string {
+	b := make([]byte, bytes)
+	rand.Read(b)
+	return fmt.Sprintf("%x", b)
+}
+
+// addNode starts a node, connects the others to it, and stages its role.
+func (g *GarageCluster) addNode(ctx context.Context, o Options, replicas int) error {
+	ports, err := freePorts(3)
+	if err != nil {
+		return err
+	}
+	name := fmt.Sprint("garage", len(g.Nodes)+1)
+	n := o.node(Place{Name: name, Zone: name, S3: ports[0], Peers: ports[1]})
+	g.Admin = "http://" + ports[2]
+	config := fmt.Appendf(nil, garageConfig, n.Data, replicas, n.Peers, g.Token, Region, n.S3, ports[2])
+	if err := os.WriteFile(n.Data+".toml", config, 0o600); err != nil {
+		return err
+	}
+	n.Setenv("GARAGE_CONFIG_FILE=" + n.Data + ".toml")
+	n.Setenv("RUST_LOG=warn") // else it logs every request
+	others := g.Nodes
+	g.Nodes = append(g.Nodes, n)
+	if err := errors.Join(n.launch("server"), n.runWhenReady(ctx, "status")); err != nil {
+		return err
+	}
+	address, err := n.Run(ctx, "node", "id", "-q")
+	if err != nil {
+		return err
+	}
+	for _, other := range others {
+		if err := other.runWhenReady(ctx, "node", "connect", strings.TrimSpace(address)); err != nil {
+			return err
+		}
+	}
+	id, _, _ := strings.Cut(address, "@")
+	return g.Nodes[0].runWhenReady(ctx, "layout", "assign", "-z", n.Zone, "-c", "100G", id)
+}
+
+// open applies the layout, makes the key, and waits until all nodes accept it.
+func (g *GarageCluster) open(ctx context.Context) error {
+	for _, args := range [][]string{
+		{"layout", "apply", "--version", "1"},
+		{"key", "import", "--yes", "-n", "bench", g.Key.ID, g.Key.Secret},
+		{"key", "allow", "--create-bucket", g.Key.ID},
+	} {
+		if err := g.Nodes[0].runWhenReady(ctx, args...); err != nil {
+			return err
+		}
+	}
+	for i, n := range g.Nodes {
+		client, err := g.Client(i)
+		if err == nil {
+			err = n.await(ctx, "serve", func() error { return listBuckets(ctx, client) })
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func listBuckets(ctx context.Context, client *minio.Core) error {
+	_, err := client.ListBuckets(ctx)
+	return err
+}
+
+// runWhenReady repeats a command until it succeeds.
+func (n *Node) runWhenReady(ctx context.Context, args ...string) error {
+	return n.await(ctx, "accept a command", func() error { _, err := n.Run(ctx, args...); return err })
+}
