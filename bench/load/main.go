@@ -70,7 +70,7 @@ func run() (err error) {
 	parent := flag.String("folder", "",
 		"folder for data, on the disk that is to be measured (the temporary folder)")
 	flag.StringVar(&b.binary, "granary", "bin/granary", "path of the binary")
-	flag.StringVar(&b.only, "only", "", "measure only what contains this, for example: three PUT 4 KiB")
+	flag.StringVar(&b.only, "only", "", "measure only what contains one of these: three PUT 4 KiB,one GET")
 	before := flag.String("before", "", "path of an older binary: measure both in turns, and print ratios")
 	garage := flag.String("garage", "", "path of Garage 2: measure both in turns, and print ratios")
 	rounds := flag.Int("rounds", 3, "with -before or -garage: turns of each binary")

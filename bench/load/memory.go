@@ -51,7 +51,7 @@ func (s *store) uploadMemory(ctx context.Context) error {
 			return err
 		}
 		s.results.addFact(fmt.Sprintf("memory of %s (%s), 16 uploads of 64 MiB at a time", n.Name, s.name),
-			"%s at most (aim: less than 256 MB)", megabytes(u.Peak))
+			"%s at most (aim: 128 MB)", megabytes(u.Peak))
 	}
 	return nil
 }

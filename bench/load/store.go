@@ -47,8 +47,11 @@ type cell struct {
 	most    int // number of operations; 0: as many as fit into the time
 }
 
+// wanted reports whether -only names a measurement, or one that begins so.
 func (b *bench) wanted(text string) bool {
-	return b.only == "" || strings.Contains(text, b.only) || strings.HasPrefix(b.only, text)
+	return slices.ContainsFunc(strings.Split(b.only, ","), func(only string) bool {
+		return strings.Contains(text, only) || strings.HasPrefix(only, text)
+	})
 }
 
 func (s *store) measureAll(ctx context.Context) error {
@@ -62,7 +65,7 @@ func (s *store) measureAll(ctx context.Context) error {
 	if err := s.clients[0].MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
 		return err
 	}
-	if s.only == "" && !s.cellsOnly {
+	if s.wanted(s.name+" memory") && !s.cellsOnly {
 		if err := errors.Join(s.idleMemory(ctx, "after start"), s.uploadMemory(ctx)); err != nil {
 			return err
 		}
@@ -75,7 +78,7 @@ func (s *store) measureAll(ctx context.Context) error {
 	if err := s.list(ctx); err != nil {
 		return err
 	}
-	if s.only != "" || s.cellsOnly {
+	if !s.wanted(s.name+" memory") || s.cellsOnly {
 		return nil
 	}
 	return s.idleMemory(ctx, "after all load")

@@ -28,9 +28,6 @@ const (
 	helpingMax = 8
 	// checkingMax is how many stored blocks a node verifies at once.
 	checkingMax = 4
-	// buffersKept is how many free buffers a pool keeps when none is in use. Else it keeps as many as are in
-	// use.
-	buffersKept = 2
 	// bufferWait is how long a request waits for a buffer before it is refused.
 	bufferWait = 20 * time.Second
 	// lagMin is how long calls to the last replicas may go on after a block's acknowledgement while another
@@ -40,6 +37,9 @@ const (
 
 // trailer is the length of the byte after a stored block that tells its form.
 const trailer = 1
+
+// memory has room for the stored form of any block.
+type memory [SizeMax + trailer]byte
 
 // Buffer is the memory of one block, with a reference count. It is created with one holder.
 type Buffer struct {
@@ -77,20 +77,20 @@ func (b *Buffer) lag(stop func()) {
 	}
 }
 
-// pool hands out a bounded number of buffers and keeps a few free ones. While requests wait for one, the
+// pool hands out a bounded number of buffers. While requests wait for one, the
 // client that holds the fewest is served first.
 type pool struct {
 	env     rt.Env
 	name    string
 	lock    rt.Locker
 	limit   *fair.Semaphore
-	used    int
-	free    [][]byte
+	free    rt.Pool   // of *memory
 	lagging []*Buffer // oldest first
 }
 
 func newPool(env rt.Env, name string, limit int64) *pool {
-	return &pool{env: env, name: name, lock: env.NewLock(), limit: fair.NewSemaphore(env, limit)}
+	return &pool{env: env, name: name, lock: env.NewLock(), limit: fair.NewSemaphore(env, limit),
+		free: env.NewPool()}
 }
 
 // tryAcquire returns a buffer if one is free, else nil.
@@ -147,28 +147,14 @@ func (p *pool) stopLagging() {
 func (p *pool) make(c fair.Client) *Buffer {
 	b := &Buffer{pool: p, of: c}
 	b.count.Store(1)
-	p.lock.Lock()
-	p.used++
-	if n := len(p.free); n > 0 {
-		b.mem, p.free[n-1] = p.free[n-1], nil
-		p.free = p.free[:n-1]
-	}
-	p.lock.Unlock()
-	if b.mem == nil {
-		b.mem = make([]byte, 0, SizeMax+trailer)
-	}
+	b.mem = rt.Reuse[memory](p.free)[:0]
 	b.Data = b.mem
 	return b
 }
 
 func (p *pool) release(b *Buffer) {
 	p.lock.Lock()
-	p.used--
-	p.free = append(p.free, b.mem)
-	for keep := max(buffersKept, p.used); len(p.free) > keep; {
-		p.free[len(p.free)-1] = nil
-		p.free = p.free[:len(p.free)-1]
-	}
+	p.free.Put((*memory)(b.mem[:cap(b.mem)]))
 	b.Data, b.mem = nil, nil
 	if i := slices.Index(p.lagging, b); i >= 0 {
 		p.lagging = slices.Delete(p.lagging, i, i+1)

@@ -25,10 +25,8 @@ const (
 	gainMin    = 10
 	// compressMin is the smallest block worth compressing.
 	compressMin = 512
-	// codersMax is how many encoders, and how many decoders, work at once. codersKept of each are kept for
-	// reuse. One needs a few MiB.
-	codersMax  = 4
-	codersKept = 1
+	// codersMax is how many encoders, and how many decoders, work at once. One needs a few MiB.
+	codersMax = 4
 )
 
 // ErrCorrupt means that bytes do not match the block's hash.
@@ -178,39 +176,28 @@ func newDecoder() *decoder {
 
 func (d *decoder) decode(packed []byte) ([]byte, error) { return d.zstd.DecodeAll(packed, d.out) }
 
-// coderPool hands out up to codersMax coders and keeps codersKept free ones.
+// coderPool hands out up to codersMax coders.
 type coderPool[T any] struct {
-	lock  rt.Locker
 	limit *rt.Semaphore
-	free  []T
+	free  rt.Pool
 	build func() T
 }
 
 func newCoderPool[T any](env rt.Env, build func() T) *coderPool[T] {
-	return &coderPool[T]{lock: env.NewLock(), limit: rt.NewSemaphore(env, codersMax), build: build}
+	return &coderPool[T]{free: env.NewPool(), limit: rt.NewSemaphore(env, codersMax), build: build}
 }
 
 func (s *coderPool[T]) acquire(ctx context.Context) (coder T, err error) {
 	if err := s.limit.Acquire(ctx, 1); err != nil {
 		return coder, err
 	}
-	s.lock.Lock()
-	n := len(s.free)
-	if n > 0 {
-		coder, s.free = s.free[n-1], s.free[:n-1]
+	if coder, ok := s.free.Get().(T); ok {
+		return coder, nil
 	}
-	s.lock.Unlock()
-	if n == 0 {
-		coder = s.build()
-	}
-	return coder, nil
+	return s.build(), nil
 }
 
 func (s *coderPool[T]) release(coder T) {
-	s.lock.Lock()
-	if len(s.free) < codersKept {
-		s.free = append(s.free, coder)
-	}
-	s.lock.Unlock()
+	s.free.Put(coder)
 	s.limit.Release(1)
 }

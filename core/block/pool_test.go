@@ -75,8 +75,8 @@ func TestPoolIsBounded(t *testing.T) {
 		if err := g.Wait(); err != nil || got != 8 {
 			t.Errorf("%d of 8 got a buffer: %v", got, err)
 		}
-		if len(p.free) > buffersKept || p.used != 0 || p.limit.InUse() != 0 {
-			t.Errorf("at rest: %d free, %d used", len(p.free), p.used)
+		if p.limit.InUse() != 0 {
+			t.Errorf("at rest: %d used", p.limit.InUse())
 		}
 	})
 }
@@ -126,8 +126,8 @@ func TestLaggards(t *testing.T) {
 			t.Fatalf("after %v: %v, %d ended", env.Now()-start, err, stopped)
 		}
 		b.Release()
-		if len(p.lagging) != 0 || p.used != 0 {
-			t.Errorf("%d lag, %d used", len(p.lagging), p.used)
+		if len(p.lagging) != 0 || p.limit.InUse() != 0 {
+			t.Errorf("%d lag, %d used", len(p.lagging), p.limit.InUse())
 		}
 	})
 }
@@ -159,8 +159,8 @@ func TestForms(t *testing.T) {
 			} {
 				checkForm(ctx, t, p, f, name, data)
 			}
-			if p.used != 0 {
-				t.Errorf("%d buffers in use", p.used)
+			if p.limit.InUse() != 0 {
+				t.Errorf("%d buffers in use", p.limit.InUse())
 			}
 		})
 	}

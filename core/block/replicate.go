@@ -94,6 +94,13 @@ func (s *Store) keepAt(ctx context.Context, c *replication, to rt.NodeID, p migr
 // connections are free, and little else is on its way there; else whole.
 func (s *Store) send(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref table.Row,
 	p migration.Plan) error {
+	if !s.far(to) {
+		window := s.window(to)
+		if err := window.Acquire(ctx, int64(len(raw))); err != nil {
+			return err
+		}
+		defer window.Release(int64(len(raw)))
+	}
 	under := s.outbound(to, len(raw))
 	defer s.outbound(to, -len(raw))
 	if under <= outboundMax && s.useStripes(to, stripes(len(raw))) {
@@ -109,6 +116,20 @@ func (s *Store) send(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref 
 		body.Close()
 	}
 	return err
+}
+
+// nearWindow is how many bytes of blocks may be on their way to a near node. More would only wait in its
+// memory, for its disk.
+const nearWindow = 8 * (SizeMax + trailer)
+
+// window returns the semaphore of nearWindow for a node.
+func (s *Store) window(to rt.NodeID) *rt.Semaphore {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	if s.windows[to] == nil {
+		s.windows[to] = rt.NewSemaphore(s.env, nearWindow)
+	}
+	return s.windows[to]
 }
 
 // outbound adds change to the bytes of blocks on their way to a node, and returns the sum.

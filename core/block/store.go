@@ -95,6 +95,7 @@ type Store struct {
 	transfers     map[transferID]*transfer
 	stripedReads  map[transferID]*stripedRead
 	sources       map[rt.NodeID]*source
+	windows       map[rt.NodeID]*rt.Semaphore
 	outboundBytes map[rt.NodeID]int // bytes of blocks on their way to nodes
 }
 
@@ -139,7 +140,7 @@ func New(c Config) *Store {
 		helping: newPool(c.Env, "helping", helpingMax), lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{},
 		transfers: map[transferID]*transfer{}, stripedReads: map[transferID]*stripedRead{}, group: c.Group,
 		sources: map[rt.NodeID]*source{}, outboundBytes: map[rt.NodeID]int{}, arrivals: map[Hash]*arrivals{},
-		heldCalls: rt.NewSemaphore(c.Env, heldMax)}
+		heldCalls: rt.NewSemaphore(c.Env, heldMax), windows: map[rt.NodeID]*rt.Semaphore{}}
 	rpc.HandleBody(c.Endpoint, methodPut, s.handlePut)
 	rpc.HandleBody(c.Endpoint, methodGet, s.handleGet)
 	rpc.Handle(c.Endpoint, methodStripe, s.handleStripe)

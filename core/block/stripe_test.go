@@ -37,7 +37,8 @@ func stripeStore(env *sched.Env, d Disk) *Store {
 		inbound:   newPool(env, "inbound", 2),
 		serving:   newPool(env, "serving", 2),
 		transfers: map[transferID]*transfer{}, stripedReads: map[transferID]*stripedRead{},
-		sources: map[rt.NodeID]*source{}, outboundBytes: map[rt.NodeID]int{}}
+		sources: map[rt.NodeID]*source{}, outboundBytes: map[rt.NodeID]int{},
+		windows: map[rt.NodeID]*rt.Semaphore{}}
 }
 
 // stripeRequests makes the stripes of a block.

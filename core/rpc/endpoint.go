@@ -25,7 +25,6 @@ type Endpoint struct {
 	cancel   context.CancelFunc
 	group    *rt.Group
 	bufs     bufs
-	workers  workers
 	tally    tally
 
 	lock     rt.Locker
@@ -45,7 +44,7 @@ func New(env rt.Env, tr Transport, cfg Config) *Endpoint {
 	ep := &Endpoint{
 		env: env, self: tr.Self(), tr: tr, cfg: cfg, handlers: map[string]*handler{},
 		lock: env.NewLock(), peers: map[rt.NodeID]*peer{},
-		bufs: bufs{lock: env.NewLock()}, workers: workers{lock: env.NewLock()},
+		bufs: bufs{env.NewPool()},
 	}
 	ep.ctx, ep.cancel = env.WithCancel(env.Background())
 	ep.group = rt.NewGroup(env, ep.ctx)

@@ -78,6 +78,14 @@ func (c *conn) refuse(st *stream, verdict status) error {
 	return c.pushControl(frame)
 }
 
+// start gives st, whose message is complete, to a task.
+func (ep *Endpoint) start(st *stream) {
+	ep.group.Go("rpc.serve", func(context.Context) error {
+		st.c.serve(st)
+		return nil
+	})
+}
+
 // serve runs the handler of a call whose message is complete, and sends its answer.
 func (c *conn) serve(st *stream) {
 	var in *body

@@ -43,7 +43,7 @@ type stream struct {
 	handler  *handler
 	ctx      context.Context
 	cancel   context.CancelFunc
-	started  bool // given to a worker, which will finish it
+	started  bool // given to a task, which will finish it
 	reserved int64
 	released bool // under the endpoint's lock
 }

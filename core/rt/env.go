@@ -84,6 +84,8 @@ type Env interface {
 	NewLock() Locker
 	// NewWaiter returns a Waiter without a token.
 	NewWaiter() Waiter
+	// NewPool returns an empty Pool.
+	NewPool() Pool
 
 	Logger
 	Meter
@@ -127,6 +129,22 @@ type Waiter interface {
 type Locker interface {
 	Lock()
 	Unlock()
+}
+
+// Pool keeps unused memory for reuse, as sync.Pool does. It may drop any of it. Safe for concurrent use.
+type Pool interface {
+	// Get removes a value and returns it; nil if there is none.
+	Get() any
+	// Put adds a value, a pointer, that the caller no longer uses.
+	Put(any)
+}
+
+// Reuse returns a value from a pool of *T, with its old content, or else a new one.
+func Reuse[T any](p Pool) *T {
+	if v := p.Get(); v != nil {
+		return v.(*T)
+	}
+	return new(T)
 }
 
 // Logger writes structured lines; kv are alternating names and values. The Env adds time, node and task.

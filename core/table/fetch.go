@@ -458,6 +458,9 @@ func (f *Fetched) batch(lacks []Row) []Row {
 // its parts are neither there nor in the batch: else the row would be at a quorum, and its content at one
 // replica. Anti-entropy brings both.
 func (f *Fetched) repair(ctx context.Context) {
+	if f.agree() {
+		return
+	}
 	t, f := f.tables, f.pruned()
 	for _, reply := range f.replies {
 		rows := f.lacking(reply.Value.Rows)

@@ -14,7 +14,7 @@ import (
 //
 // Errors: a listener's, or that something was cut.
 func (d *Daemon) Run(ctx context.Context) error {
-	boundGarbage()
+	tuneGarbage(d.env.Background())
 	signals := make(chan os.Signal, 2)
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)

@@ -3,7 +3,6 @@ package diskfs
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"syscall"
 
@@ -32,13 +31,6 @@ func createFile(path string) (f *os.File, err error) {
 		return err
 	})
 	return f, err
-}
-
-func writeFile(f *os.File, content io.WriterTo) error {
-	return step("write", func() error {
-		_, err := content.WriteTo(f)
-		return err
-	})
 }
 
 func syncFile(f *os.File) error { return step("sync", f.Sync) }

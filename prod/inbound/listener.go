@@ -7,6 +7,8 @@ import (
 	"net/http"
 
 	"github.com/pires/go-proxyproto"
+
+	"granary/prod/socket"
 )
 
 // Listener accepts connections as long as there are places for them, and closes the others. Connections of
@@ -33,7 +35,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 			continue
 		}
 		limitUnsent(raw)
-		c := &conn{Conn: raw, place: place}
+		c := &conn{Conn: socket.Wrap(raw), place: place}
 		if !l.Proxies.trust(addrOf(raw.RemoteAddr())) {
 			return c, nil
 		}

@@ -1,7 +1,6 @@
 package inbound
 
 import (
-	"net"
 	"syscall"
 	"testing"
 )
@@ -10,7 +9,7 @@ import (
 func TestUnsent(t *testing.T) {
 	l, _, idle := serve(t, 4)
 	ask(t, dial(t, l), nil, "/")
-	raw, err := (<-idle).(*conn).Conn.(*net.TCPConn).SyscallConn()
+	raw, err := (<-idle).(*conn).Conn.(syscall.Conn).SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,6 +30,7 @@ type Env struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
+	idle   idleWorkers
 	fatal  func(rt.Broken)
 
 	mu      sync.Mutex
@@ -56,6 +57,7 @@ func New(self rt.NodeID, opts Options) *Env {
 // whether they have.
 func (e *Env) Stop(d time.Duration) bool {
 	e.cancel()
+	e.idle.close()
 	done := make(chan struct{})
 	go func() {
 		e.tasks.Wait()
@@ -148,16 +150,6 @@ func (e *Env) Remaining(ctx context.Context) (time.Duration, bool) {
 // Charge implements rt.Env.
 func (e *Env) Charge(rt.Work, int) {}
 
-// Spawn implements rt.Env.
-func (e *Env) Spawn(_ string, f func()) {
-	e.tasks.Add(1)
-	go func() {
-		defer e.tasks.Done()
-		defer e.Watch()
-		f()
-	}()
-}
-
 // Watch, deferred, reports a Broken panic to Options.Fatal, and passes every panic on. The HTTP edge, whose
 // goroutines are not tasks, uses it too.
 func (e *Env) Watch() {
@@ -176,6 +168,9 @@ func (e *Env) NewLock() rt.Locker { return new(sync.Mutex) }
 
 // NewWaiter implements rt.Env.
 func (e *Env) NewWaiter() rt.Waiter { return &waiter{ch: make(chan struct{}, 1)} }
+
+// NewPool implements rt.Env.
+func (e *Env) NewPool() rt.Pool { return new(sync.Pool) }
 
 // Buggify implements rt.Env.
 func (e *Env) Buggify(string, float64) bool { return false }

@@ -1,7 +1,9 @@
 package sched
 
 import (
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"granary/core/rt"
@@ -30,4 +32,23 @@ func TestBrokenReachesFatal(t *testing.T) {
 	if got.What != "1 is not 2" {
 		t.Errorf("Fatal got %q", got.What)
 	}
+}
+
+// A task never waits for a goroutine, few goroutines stay, and Stop ends them: else the bubble would not end.
+func TestWorkers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		env := New(rt.NodeID{1}, Options{})
+		for range 2 {
+			var all sync.WaitGroup
+			all.Add(2 * idleMax)
+			for range 2 * idleMax {
+				env.Spawn("test", func() { all.Done(); all.Wait() })
+			}
+			synctest.Wait()
+			if n := len(env.idle.stack); n != idleMax {
+				t.Errorf("%d idle workers, want %d", n, idleMax)
+			}
+		}
+		env.Stop(time.Minute)
+	})
 }

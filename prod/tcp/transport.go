@@ -14,6 +14,7 @@ import (
 	"granary/core/rpc"
 	"granary/core/rt"
 	"granary/prod/inbound"
+	"granary/prod/socket"
 )
 
 // Transport implements rpc.Transport.
@@ -152,7 +153,7 @@ func (t *Transport) handshake(
 		tc.SetReadBuffer(t.cfg.BufferBytes)
 		tc.SetWriteBuffer(t.cfg.BufferBytes)
 	}
-	c := &conn{t: t, raw: &corked{Conn: raw}}
+	c := &conn{t: t, raw: &corked{Conn: socket.Wrap(raw)}}
 	c.tls = side(c.raw, cfg)
 	err := c.tls.HandshakeContext(ctx)
 	if err == nil {

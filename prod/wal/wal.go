@@ -17,11 +17,14 @@ const (
 	align = 4
 	// growth is how much a file grows at a time, in bytes.
 	growth = 1 << 20
+	// zerosSize is how many zeros are written at a time. Linux caches a file in pieces of the size of its
+	// first writes, and each later write and sync walks over a whole piece.
+	zerosSize = 16 << 10
 )
 
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-	zeros      [growth]byte
+	zeros      [zerosSize]byte
 )
 
 // segment is the part of a log with one number. Numbers begin at 1.
@@ -135,7 +138,7 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 
 // grow fills the current file with zeros up to size, or more.
 func (l *Log) grow(f *os.File, size int64) error {
-	for at := &l.sizes[l.number%2]; *at < size; *at += growth {
+	for at := &l.sizes[l.number%2]; *at < size || *at%growth != 0; *at += zerosSize {
 		if _, err := f.WriteAt(zeros[:], *at); err != nil {
 			return err
 		}

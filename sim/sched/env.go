@@ -270,6 +270,28 @@ func (e *Env) NewLock() rt.Locker { return &locker{env: e} }
 // NewWaiter implements rt.Env.
 func (e *Env) NewWaiter() rt.Waiter { return &waiter{env: e} }
 
+// NewPool implements rt.Env.
+func (e *Env) NewPool() rt.Pool { return new(pool) }
+
+// poolMax is how many values a pool keeps.
+const poolMax = 16
+
+// pool returns the value that was put last, so that a use after Put soon does harm.
+type pool []any
+
+func (p *pool) Get() (v any) {
+	if n := len(*p); n > 0 {
+		v, *p = (*p)[n-1], (*p)[:n-1]
+	}
+	return v
+}
+
+func (p *pool) Put(v any) {
+	if len(*p) < poolMax {
+		*p = append(*p, v)
+	}
+}
+
 // Buggify implements rt.Env.
 func (e *Env) Buggify(name string, p float64) bool {
 	e.enterAny()

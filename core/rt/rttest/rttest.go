@@ -38,6 +38,7 @@ func Run(t *testing.T, h Harness) {
 		{"each piece of work is done, so many at once", eachDone},
 		{"a worker runs again after a panic, until it ends", groupKeeps},
 		{"streams are independent", streamsIndependent},
+		{"a pool gives each value to one user", poolExclusive},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) { h(t, func(env rt.Env) { tt.f(t, env) }) })
@@ -368,5 +369,19 @@ func streamsIndependent(t *testing.T, env rt.Env) {
 	}
 	if x, y := env.Secret(32), env.Secret(32); len(x) != 32 || slices.Equal(x, y) {
 		t.Error("secrets repeat")
+	}
+}
+
+func poolExclusive(t *testing.T, env rt.Env) {
+	pool, held := env.NewPool(), map[*int]bool{}
+	for range 50 {
+		pool.Put(new(int))
+	}
+	for range 100 {
+		v := rt.Reuse[int](pool)
+		if v == nil || held[v] {
+			t.Errorf("value %d is nil or was given out before", len(held))
+		}
+		held[v] = true
 	}
 }

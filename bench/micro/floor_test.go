@@ -1,0 +1,90 @@
+package micro
+
+import (
+	"bytes"
+	"crypto/md5"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"granary/core/block"
+	"granary/core/rt"
+	"granary/prod/diskfs"
+	"granary/prod/sched"
+	"granary/prod/wal"
+)
+
+// BenchmarkFloor measures, each alone, the steps that a request cannot do without. Their sum is what it would
+// cost if all else were free: see bench/results/floor.md. Transfers count both of their ends.
+func BenchmarkFloor(b *testing.B) {
+	large := make([]byte, block.SizeMax)
+	rand.Read(large)
+	small := large[:4<<10]
+	disk, err := diskfs.Open(sched.New(rt.NodeID{1}, sched.Options{}), diskfs.Options{Root: b.TempDir()})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer disk.Close()
+	log, err := wal.Create(filepath.Join(b.TempDir(), "log"), 1, true)
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer log.Close()
+	var files uint64
+	name := func(i uint64) block.Hash { return block.HashOf(binary.AppendUvarint(nil, i)) }
+
+	cpuOf(b, "1MiB/MD5", func() error { md5.Sum(large); return nil })
+	cpuOf(b, "1MiB/SHA256", func() error { sha256.Sum256(large); return nil })
+	cpuOf(b, "1MiB/BLAKE3", func() error { block.HashOf(large); return nil })
+	cpuOf(b, "1MiB/HTTP", transfer(b, httptest.NewServer, large))
+	cpuOf(b, "1MiB/TLS", transfer(b, httptest.NewTLSServer, large))
+	cpuOf(b, "1MiB/write", func() error { files++; return disk.Write(b.Context(), name(files), large) })
+	cpuOf(b, "1MiB/read", func() error { _, err := disk.Read(b.Context(), name(1), large[:0]); return err })
+	cpuOf(b, "4KiB/HTTP", transfer(b, httptest.NewServer, small))
+	cpuOf(b, "4KiB/TLS", transfer(b, httptest.NewTLSServer, small))
+	cpuOf(b, "4KiB/sync", func() error {
+		return log.Append(func(record []byte) []byte { return append(record, small...) })
+	})
+}
+
+// cpuOf measures the CPU time of the process for each call of f.
+func cpuOf(b *testing.B, name string, f func() error) {
+	used := func() int64 {
+		var u syscall.Rusage
+		syscall.Getrusage(syscall.RUSAGE_SELF, &u)
+		return u.Utime.Nano() + u.Stime.Nano()
+	}
+	b.Run(name, func(b *testing.B) {
+		before := used()
+		for b.Loop() {
+			if err := f(); err != nil {
+				b.Fatal(err)
+			}
+		}
+		b.ReportMetric(float64(used()-before)/1e6/float64(b.N), "cpu-ms/op")
+	})
+}
+
+// transfer returns a function that fetches data from a server of the standard library, which does nothing
+// else.
+func transfer(b *testing.B, serve func(http.Handler) *httptest.Server, data []byte) func() error {
+	s := serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(data) }))
+	b.Cleanup(s.Close)
+	var got bytes.Buffer
+	return func() error {
+		resp, err := s.Client().Get(s.URL)
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		got.Reset()
+		_, err = io.Copy(&got, resp.Body)
+		return err
+	}
+}

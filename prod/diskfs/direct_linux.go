@@ -1,0 +1,17 @@
+package diskfs
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// setDirect switches direct I/O of a file on or off.
+func setDirect(f *os.File, on bool) error {
+	flags := 0
+	if on {
+		flags = unix.O_DIRECT
+	}
+	_, err := unix.FcntlInt(f.Fd(), unix.F_SETFL, flags)
+	return err
+}

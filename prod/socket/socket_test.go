@@ -1,0 +1,49 @@
+package socket
+
+import (
+	"errors"
+	"net"
+	"os"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/net/nettest"
+)
+
+func pipe() (a, b net.Conn, stop func(), err error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	defer l.Close()
+	if a, err = net.Dial("tcp", l.Addr().String()); err == nil {
+		b, err = l.Accept()
+	}
+	return Wrap(a), Wrap(b), func() { a.Close(); b.Close() }, err
+}
+
+func TestConformance(t *testing.T) { nettest.TestConn(t, pipe) }
+
+// Errors are those of package net, by which net/http tells a client that left from one that is wrong.
+func TestErrors(t *testing.T) {
+	a, b, stop, err := pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stop()
+	fails := func(op string, f func([]byte) (int, error), want error) {
+		t.Helper()
+		n, err := f([]byte{1})
+		if e, ok := err.(*net.OpError); n != 0 || !ok || e.Op != op || !errors.Is(err, want) {
+			t.Errorf("%s: %d, %v; want %v", op, n, err, want)
+		}
+	}
+	b.(interface{ SetLinger(int) error }).SetLinger(0)
+	b.Close()
+	fails("read", b.Read, net.ErrClosed)
+	fails("read", a.Read, syscall.ECONNRESET)
+	fails("write", a.Write, syscall.EPIPE)
+	a.SetDeadline(time.Unix(1, 0))
+	fails("write", a.Write, os.ErrDeadlineExceeded)
+}
