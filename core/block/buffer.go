@@ -84,13 +84,12 @@ type pool struct {
 	name    string
 	lock    rt.Locker
 	limit   *fair.Semaphore
-	free    rt.Pool   // of *memory
+	free    rt.Pool   // of *memory, shared by all pools
 	lagging []*Buffer // oldest first
 }
 
-func newPool(env rt.Env, name string, limit int64) *pool {
-	return &pool{env: env, name: name, lock: env.NewLock(), limit: fair.NewSemaphore(env, limit),
-		free: env.NewPool()}
+func newPool(env rt.Env, free rt.Pool, name string, limit int64) *pool {
+	return &pool{env: env, name: name, lock: env.NewLock(), limit: fair.NewSemaphore(env, limit), free: free}
 }
 
 // tryAcquire returns a buffer if one is free, else nil.

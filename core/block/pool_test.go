@@ -35,7 +35,7 @@ func inSim(t testing.TB, f func(ctx context.Context, env *sched.Env)) *sched.Sch
 // few are kept (invariants 1 and 2).
 func TestPoolIsBounded(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		p := newPool(env, "test", 4)
+		p := newPool(env, env.NewPool(), "test", 4)
 		var held []*Buffer
 		for range 4 {
 			b, err := p.acquire(ctx)
@@ -84,7 +84,7 @@ func TestPoolIsBounded(t *testing.T) {
 // TestReleaseTooOften: a broken count stops the node.
 func TestReleaseTooOften(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		b, err := newPool(env, "test", 1).acquire(ctx)
+		b, err := newPool(env, env.NewPool(), "test", 1).acquire(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -104,7 +104,7 @@ func TestReleaseTooOften(t *testing.T) {
 // request waits. Else they keep it for lagMin only (invariant 3).
 func TestLaggards(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		p := newPool(env, "test", 2)
+		p := newPool(env, env.NewPool(), "test", 2)
 		stopped := 0
 		lag := func() {
 			b, err := p.acquire(ctx)
@@ -150,7 +150,7 @@ func TestForms(t *testing.T) {
 	rand.NewChaCha8([32]byte{}).Read(random)
 	for _, compress := range []bool{false, true} {
 		inSim(t, func(ctx context.Context, env *sched.Env) {
-			p, f := newPool(env, "test", 2), newCodecs(env, compress)
+			p, f := newPool(env, env.NewPool(), "test", 2), newCodecs(env, compress)
 			for name, data := range map[string][]byte{
 				"empty": nil, "byte": {7}, "small": bytes.Repeat([]byte("ab"), 300), "random": random,
 				"zeros": make([]byte, SizeMax), "half": append(bytes.Clone(random[:SizeMax/2]),
@@ -241,7 +241,7 @@ func BenchmarkForm(b *testing.B) {
 	for name, compress := range map[string]bool{"plain": false, "zstd": true} {
 		b.Run(name, func(b *testing.B) {
 			inSim(b, func(ctx context.Context, env *sched.Env) {
-				p, f := newPool(env, "test", 2), newCodecs(env, compress)
+				p, f := newPool(env, env.NewPool(), "test", 2), newCodecs(env, compress)
 				b.SetBytes(SizeMax)
 				b.ReportAllocs()
 				for range b.N {

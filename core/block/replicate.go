@@ -120,7 +120,7 @@ func (s *Store) send(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref 
 
 // nearWindow is how many bytes of blocks may be on their way to a near node. More would only wait in its
 // memory, for its disk.
-const nearWindow = 8 * (SizeMax + trailer)
+const nearWindow = 6 * (SizeMax + trailer)
 
 // window returns the semaphore of nearWindow for a node.
 func (s *Store) window(to rt.NodeID) *rt.Semaphore {

@@ -20,7 +20,7 @@ import (
 // crowded returns a store in which other clients hold all the memory that slow clients may have.
 func crowded(env *sched.Env, spool Spool) *Store {
 	s := &Store{env: env, spool: spool, filling: fair.NewSemaphore(env, 1),
-		delivering: rt.NewSemaphore(env, 1), writing: newPool(env, "writing", 2)}
+		delivering: rt.NewSemaphore(env, 1), writing: newPool(env, env.NewPool(), "writing", 2)}
 	s.filling.TryAcquire(fair.Client{})
 	s.delivering.TryAcquire(1)
 	return s
@@ -177,7 +177,7 @@ func TestNoSpool(t *testing.T) {
 // them has a buffer. One alone gets a quarter.
 func TestReadAheadIsBounded(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		s := &Store{ahead: rt.NewSemaphore(env, aheadMax), reading: newPool(env, "reading", readingMax)}
+		s := &Store{ahead: rt.NewSemaphore(env, aheadMax), reading: newPool(env, env.NewPool(), "reading", readingMax)}
 		reserve := func(downloads int) (n int) {
 			for range downloads {
 				for own := 0; s.TryAhead(own); own++ {

@@ -129,15 +129,16 @@ var (
 
 // New returns a node's block store and registers its methods with the endpoint.
 func New(c Config) *Store {
+	free := c.Env.NewPool()
+	buffers := func(name string, limit int64) *pool { return newPool(c.Env, free, name, limit) }
 	s := &Store{env: c.Env, kv: c.KV, clock: c.Clock, disk: c.Disk, tables: c.Tables, rows: c.Rows,
 		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, codecs: newCodecs(c.Env, c.Compress),
 		spool: c.Spool, filling: fair.NewSemaphore(c.Env, fillingMax),
 		delivering: rt.NewSemaphore(c.Env, deliveringMax), ahead: rt.NewSemaphore(c.Env, aheadMax),
-		writing: newPool(c.Env, "writing", writingMax), reading: newPool(c.Env, "reading", readingMax),
-		inbound: newPool(c.Env, "inbound", inboundMax), serving: newPool(c.Env, "serving", servingMax),
-		checking: newPool(c.Env, "checking",
-			checkingMax), healing: newPool(c.Env, "healing", resyncTasks),
-		helping: newPool(c.Env, "helping", helpingMax), lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{},
+		writing: buffers("writing", writingMax), reading: buffers("reading", readingMax),
+		inbound: buffers("inbound", inboundMax), serving: buffers("serving", servingMax),
+		checking: buffers("checking", checkingMax), healing: buffers("healing", resyncTasks),
+		helping: buffers("helping", helpingMax), lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{},
 		transfers: map[transferID]*transfer{}, stripedReads: map[transferID]*stripedRead{}, group: c.Group,
 		sources: map[rt.NodeID]*source{}, outboundBytes: map[rt.NodeID]int{}, arrivals: map[Hash]*arrivals{},
 		heldCalls: rt.NewSemaphore(c.Env, heldMax), windows: map[rt.NodeID]*rt.Semaphore{}}

@@ -34,8 +34,8 @@ func stripeStore(env *sched.Env, d Disk) *Store {
 	return &Store{env: env, kv: memkv.Open(env, memkv.NewImage(), memkv.Options{}), lock: env.NewLock(),
 		codecs: newCodecs(env, false), disk: d,
 		group:     rt.NewGroup(env, env.Background()),
-		inbound:   newPool(env, "inbound", 2),
-		serving:   newPool(env, "serving", 2),
+		inbound:   newPool(env, env.NewPool(), "inbound", 2),
+		serving:   newPool(env, env.NewPool(), "serving", 2),
 		transfers: map[transferID]*transfer{}, stripedReads: map[transferID]*stripedRead{},
 		sources: map[rt.NodeID]*source{}, outboundBytes: map[rt.NodeID]int{},
 		windows: map[rt.NodeID]*rt.Semaphore{}}

@@ -22,8 +22,9 @@ type RTT struct {
 	samples int           // in this window
 }
 
-// rttWindow is how many samples a window has. A longer way is noticed after two windows.
-const rttWindow = 16
+// rttWindow is how many samples a window has. A longer way is noticed after two windows. Under load all
+// pings of many seconds may wait, so a window lasts a minute.
+const rttWindow = 64
 
 // add adds a sample. Source: RFC 6298, section 2, in integers.
 func (r *RTT) add(sample time.Duration) {

@@ -10,9 +10,8 @@ import (
 )
 
 const (
-	// garbageMin is how much the heap may grow between two collections, in bytes. A heap of more than twice
-	// this size may grow by half.
-	garbageMin = 24 << 20
+	// garbageMin is how much any heap may grow between two collections, in bytes.
+	garbageMin = 16 << 20
 	// goHeapMin is the least goal that Go gives the heap at GOGC=100, in bytes. It grows with GOGC.
 	goHeapMin = 4 << 20
 	// A node is idle if it allocates less than idleBytes in idleTime.
@@ -32,7 +31,7 @@ func tuneGarbage(ctx context.Context) {
 	type cycle struct{ _ [16]byte }
 	var collected func(*cycle)
 	collected = func(*cycle) {
-		if now := growth(runtimeBytes("/gc/heap/live")); now != percent {
+		if now := growth(runtimeBytes("/gc/heap/live"), runtimeBytes("/gc/scan/total")); now != percent {
 			percent = now
 			debug.SetGCPercent(now)
 		}
@@ -43,7 +42,10 @@ func tuneGarbage(ctx context.Context) {
 }
 
 // growth returns by how many percent a heap with this many live bytes may grow until the next collection.
-func growth(live uint64) int { return int(max(50, 100*garbageMin/max(live, goHeapMin))) }
+// The cost of a collection follows the scanned bytes, to which buffers do not belong. So does the growth.
+func growth(live, scanned uint64) int {
+	return int(max(10, 100*max(garbageMin, scanned/2)/max(live, goHeapMin)))
+}
 
 // shrinkWhenIdle returns garbage and pooled buffers to the system while the node is idle.
 func shrinkWhenIdle(ctx context.Context) {

@@ -3,9 +3,12 @@ package daemon
 import "testing"
 
 func TestGrowth(t *testing.T) {
-	for live, want := range map[uint64]int{0: 600, 8 << 20: 300, 32 << 20: 75, 100 << 20: 50, 8 << 30: 50} {
-		if got := growth(live); got != want {
-			t.Errorf("%d MiB live: %d %%, want %d", live>>20, got, want)
+	for _, c := range []struct {
+		live, scanned uint64 // MiB
+		want          int
+	}{{0, 0, 400}, {8, 8, 200}, {64, 4, 25}, {200, 200, 50}, {8000, 4, 10}} {
+		if got := growth(c.live<<20, c.scanned<<20); got != c.want {
+			t.Errorf("%+v: %d %%", c, got)
 		}
 	}
 }
