@@ -26,7 +26,7 @@ func (d *Daemon) restart() {
 //
 // Errors: ErrRestart, a listener's, or that something was cut.
 func (d *Daemon) Run(ctx context.Context) error {
-	boundGarbage()
+	tuneGarbage(d.env.Background())
 	signals := make(chan os.Signal, 2)
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
