@@ -9,7 +9,8 @@ export const bin = fileURLToPath(new URL("../../bin/", import.meta.url));
 export const require = createRequire(bin + "browser/");
 
 export const browser = await require("playwright-core").chromium.launch({
-  executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--disable-gpu"],
+  executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
+  args: ["--disable-gpu"],
 });
 
 // start runs a program of bin, and returns it with the first line that it prints.
@@ -20,10 +21,13 @@ export async function start(name, ...args) {
   throw new Error(`${name} ${args.join(" ")} ended without a word`);
 }
 
-// open visits a URL in a new profile. Uncaught errors, and breaches of the content security policy, end the script.
+// open visits a URL in a new profile. Uncaught errors, and breaches of the content security policy, end the
+// script.
 export async function open(url) {
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
-  page.on("pageerror", error => { throw error; });
+  page.on("pageerror", error => {
+    throw error;
+  });
   page.on("console", message => {
     if (message.text().includes("Content Security Policy")) throw new Error(message.text());
   });
@@ -37,7 +41,8 @@ export const press = (within, name) => within.getByRole("button", { name, exact:
 
 // scene runs f with a page that is signed in to a simulated cluster.
 export async function scene(name, f) {
-  const { child, line } = await start("console", "-scene", name), page = await open(JSON.parse(line).url);
+  const { child, line } = await start("console", "-scene", name),
+    page = await open(JSON.parse(line).url);
   await f(page);
   await page.close();
   child.kill();
@@ -49,7 +54,9 @@ export async function firstBucket(page) {
   await press(page, "New bucket");
   await page.getByLabel("Name", { exact: true }).fill("holidays");
   await page.keyboard.press("Enter");
-  await page.locator("[type=file]").setInputFiles({ name: "a.txt", mimeType: "text/plain", buffer: Buffer.from("Hello") });
+  await page
+    .locator("[type=file]")
+    .setInputFiles({ name: "a.txt", mimeType: "text/plain", buffer: Buffer.from("Hello") });
   await press(page, "a.txt");
   await page.getByText("Hello").waitFor();
   await page.keyboard.press("Escape");

@@ -11,17 +11,24 @@ import { bin, browser, drawn, firstBucket, open, press, require, scene, start } 
 let screens = 0;
 
 async function inspect(page, name) {
-  if (!await page.evaluate("Boolean(window.axe)")) await page.evaluate(require("axe-core").source);
-  const fullPage = !await page.locator("dialog").count();
-  for (const [width, colorScheme] of [[360, "light"], [768, "light"], [1280, "dark"], [1280, "light"]]) {
+  if (!(await page.evaluate("Boolean(window.axe)"))) await page.evaluate(require("axe-core").source);
+  const fullPage = !(await page.locator("dialog").count());
+  for (const [width, colorScheme] of [
+    [360, "light"],
+    [768, "light"],
+    [1280, "dark"],
+    [1280, "light"],
+  ]) {
     const view = `${name}-${width}-${colorScheme}`;
     await page.setViewportSize({ width, height: 800 });
     await page.emulateMedia({ colorScheme });
     await page.screenshot({ path: `${bin}screenshots/${view}.png`, fullPage, caret: "initial" });
     const faults = await page.evaluate(async () => [
-      ...(await axe.run({ preload: false, rules: { "target-size": { enabled: true } } })).violations
-        .map(v => `${v.id}: ${v.nodes[0].html}: ${v.nodes[0].failureSummary}`),
-      ...document.documentElement.scrollWidth > innerWidth ? ["the page is wider than the window"] : []]);
+      ...(await axe.run({ preload: false, rules: { "target-size": { enabled: true } } })).violations.map(
+        v => `${v.id}: ${v.nodes[0].html}: ${v.nodes[0].failureSummary}`,
+      ),
+      ...(document.documentElement.scrollWidth > innerWidth ? ["the page is wider than the window"] : []),
+    ]);
     for (const fault of faults) console.log(`FAILED ${view}: ${fault}`);
     if (faults.length) process.exitCode = 1;
   }
@@ -37,11 +44,15 @@ async function visit(page, name) {
   await drawn(page);
 }
 
-// firstPage compares the words of the first page with a golden file. Numbers depend on the simulation's schedule.
+// firstPage compares the words of the first page with a golden file. Numbers depend on the simulation's
+// schedule.
 async function firstPage(page, name) {
   const file = new URL(`testdata/${name}.txt`, import.meta.url);
-  const words = (await page.locator("#page").innerText()).replace(/\n+/g, "\n")
-    .replace(/(?<![-\w.])\d[\d.]*(?= (of|%|.B))/g, "N") + "\n";
+  const words =
+    (await page.locator("#page").innerText())
+      .replace(/\n+/g, "\n")
+      .replace(/(?<![-\w.])\d[\d.]*(?= (of|%|.B))/g, "N")
+      .replace(/\S+(?= will be full)/, "X") + "\n";
   if (process.env.UPDATE) writeFileSync(file, words);
   assert.equal(words, readFileSync(file, "utf8"));
   await inspect(page, name);
@@ -79,15 +90,21 @@ async function jobs(page) {
 
 // drop drags a folder of this machine onto the objects.
 async function drop(page, folder) {
-  const devtools = await page.context().newCDPSession(page), { x, y } = await page.locator("th").first().boundingBox();
+  const devtools = await page.context().newCDPSession(page),
+    { x, y } = await page.locator("th").first().boundingBox();
   for (const type of ["dragEnter", "dragOver", "drop"]) {
-    await devtools.send("Input.dispatchDragEvent",
-      { type, x: x + 5, y: y + 5, data: { items: [], files: [folder], dragOperationsMask: 1 } });
+    await devtools.send("Input.dispatchDragEvent", {
+      type,
+      x: x + 5,
+      y: y + 5,
+      data: { items: [], files: [folder], dragOperationsMask: 1 },
+    });
   }
 }
 
 async function objects(page, folder) {
-  const odd = "<b>a+b %41 #é?'.html", markup = "<h1>not a heading</h1>";
+  const odd = "<b>a+b %41 #é?'.html",
+    markup = "<h1>not a heading</h1>";
   mkdirSync(folder);
   writeFileSync(`${folder}/${odd}`, markup);
   await page.screenshot({ path: folder + "/beach.png", caret: "initial" });
@@ -123,7 +140,12 @@ async function objects(page, folder) {
   assert.equal((await fetch(url)).status, 404);
   await follow(page, "Next page");
   await sees(page, "day-35.txt");
-  await assert.rejects(page.evaluate(() => { document.createElement("p").innerHTML = "text"; }), /TrustedHTML/);
+  await assert.rejects(
+    page.evaluate(() => {
+      document.createElement("p").innerHTML = "text";
+    }),
+    /TrustedHTML/,
+  );
 }
 
 // keyByKeyboard creates a key without the mouse.
@@ -185,13 +207,21 @@ async function reader(link, granary) {
 }
 
 async function real() {
-  const folder = mkdtempSync(tmpdir() + "/console-"), data = ["--data", folder + "/data"];
+  const folder = mkdtempSync(tmpdir() + "/console-"),
+    data = ["--data", folder + "/data"];
   process.on("exit", () => rmSync(folder, { recursive: true }));
   const granary = (...args) => execFileSync(bin + "granary", [...args, ...data], { encoding: "utf8" });
-  const { child } = await start("granary", "server", ...data, "--name=attic", "--log-level=error",
-    ...["s3", "admin", "peers"].map(name => `--${name}-listen=127.0.0.1:0`));
+  const { child } = await start(
+    "granary",
+    "server",
+    ...data,
+    "--name=attic",
+    "--log-level=error",
+    ...["s3", "admin", "peers"].map(name => `--${name}-listen=127.0.0.1:0`),
+  );
   const linkIn = text => text.match(/http\S*#sign-in\S*/)[0];
-  const link = linkIn(granary("init", "--replicas=1", "--zone=home")), page = await open(link);
+  const link = linkIn(granary("init", "--replicas=1", "--zone=home")),
+    page = await open(link);
   assert.doesNotMatch(page.url(), /code/);
   await firstBucket(page);
   await objects(page, folder + "/trip");
@@ -208,10 +238,18 @@ async function real() {
   await page.close();
 }
 
-const scenes = { "healthy": planner, "site-down": null, "two-sites-down": null, "disk-lost": null, "layout-changing": jobs };
+const scenes = {
+  healthy: planner,
+  "site-down": null,
+  "two-sites-down": null,
+  "disk-lost": null,
+  "layout-changing": jobs,
+};
 for (const name of process.argv.length > 2 ? process.argv.slice(2) : ["real", ...Object.keys(scenes)]) {
   console.log("==", name);
-  await (name === "real" ? real() : scene(name, page => firstPage(page, name).then(() => scenes[name]?.(page))));
+  await (name === "real"
+    ? real()
+    : scene(name, page => firstPage(page, name).then(() => scenes[name]?.(page))));
 }
 await browser.close();
 console.log(`${process.exitCode ? "FAILED" : "passed"}: ${screens} screens, each in four views`);

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"runtime"
 	"slices"
 	"time"
 
@@ -81,6 +82,8 @@ func diskLost() *cluster {
 	c.Start(m)
 	check(c.Sched.RunUntil(time.Minute, func() bool { return !m.Down() }))
 	c.throttle()
+	// A real node does that by itself, since a real disk that is new has another id.
+	c.on(m, func(context.Context) { m.Node.Blocks().StartScrub() })
 	check(c.Sched.Run(time.Minute))
 	return c
 }
@@ -126,6 +129,7 @@ func large() *cluster {
 		})
 	}
 	check(c.Sched.Run(15 * time.Second))
+	runtime.GC() // not while the first pages are timed
 	return c
 }
 

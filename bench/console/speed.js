@@ -1,19 +1,24 @@
-// Times the pages with 100 simulated nodes and 10,000 buckets, and fails if a median is 100 ms or more.
-// A click is timed from the change of the address, a reload from the request for the document. Both end when the
-// frame with the page's data has been rendered. One thread does the work of all nodes; their network has no delay.
+// Times the pages with 100 simulated nodes and 10,000 buckets, and fails if a median is 100 ms or more. A
+// click is timed from the change of the address, a reload from the request for the document. Both end when
+// the frame with the page's data has been rendered. One thread does the work of all nodes; their network has
+// no delay.
 
 import { loadavg } from "node:os";
 import { browser, scene } from "./browser.js";
 
-const limit = 100, rounds = 5;
+const limit = 100,
+  rounds = 5;
 
 // stopwatch runs in the page.
 function stopwatch() {
-  window.rendered = () => new Promise(done => new MutationObserver(([{ target }], observer) => {
-    if (target.ariaBusy !== "false") return;
-    observer.disconnect();
-    requestAnimationFrame(() => setTimeout(() => done(performance.now())));
-  }).observe(document, { subtree: true, attributeFilter: ["aria-busy"] }));
+  window.rendered = () =>
+    new Promise(done =>
+      new MutationObserver(([{ target }], observer) => {
+        if (target.ariaBusy !== "false") return;
+        observer.disconnect();
+        requestAnimationFrame(() => setTimeout(() => done(performance.now())));
+      }).observe(document, { subtree: true, attributeFilter: ["aria-busy"] }),
+    );
   window.loaded = rendered();
 }
 
@@ -21,11 +26,12 @@ function stopwatch() {
 const tick = page => fetch(new URL("/tick", page.url()), { method: "POST" });
 const click = (page, address) => tick(page).then(() => go(page, address));
 
-const go = (page, address) => page.evaluate(async address => {
-  const began = performance.now();
-  location.hash = address;
-  return await rendered() - began;
-}, address);
+const go = (page, address) =>
+  page.evaluate(async address => {
+    const began = performance.now();
+    location.hash = address;
+    return (await rendered()) - began;
+  }, address);
 
 async function reload(page) {
   await tick(page);
@@ -38,28 +44,43 @@ await scene("large", async page => {
   await reload(page);
   await click(page, "keys?text=team-99");
   const key = (await page.locator("td a").getAttribute("href")).slice(1);
-  const pages = [ // each with a text that proves that it has its data
-    ["overview", "nice-20"], ["buckets", "project-0023"], ["buckets?text=9999", "project-9999"],
-    ["bucket?name=photos", "024.jpg"], ["keys", "team-23"], [key, "project-9924"], ["usage", "nice-20"],
-    ["layout", "nice-20"], ["jobs", "scrub"], ["traffic", "peak"],
+  const pages = [
+    // each with a text that proves that it has its data
+    ["overview", "nice-20"],
+    ["buckets", "project-0023"],
+    ["buckets?text=9999", "project-9999"],
+    ["bucket?name=photos", "024.jpg"],
+    ["keys", "team-23"],
+    [key, "project-9924"],
+    ["usage", "nice-20"],
+    ["layout", "nice-20"],
+    ["jobs", "scrub"],
+    ["traffic", "peak"],
   ].map(([address, proof]) => ({ address, proof, clicks: [], reloads: [] }));
-  for (const [times, load] of [["clicks", click], ["reloads", (page, to) => go(page, to).then(() => reload(page))]]) {
+  for (const [times, load] of [
+    ["clicks", click],
+    ["reloads", (page, to) => go(page, to).then(() => reload(page))],
+  ]) {
     for (const p of Array(rounds).fill(pages).flat()) {
       p[times].push(await load(page, p.address));
-      if (!await page.evaluate(text => document.body.textContent.includes(text), p.proof)) {
+      if (!(await page.evaluate(text => document.body.textContent.includes(text), p.proof))) {
         throw new Error(`${p.address} lacks "${p.proof}"`);
       }
     }
   }
   console.log(`Median (least to most) of ${rounds}, in ms; load average ${loadavg()[0].toFixed(1)}\n`);
   console.log("| page | click | reload |\n|---|---|---|");
-  for (const p of pages) console.log(`| ${p.address.replace(/\?id.*/, "")} | ${judge(p.clicks)} | ${judge(p.reloads)} |`);
-  console.log(`\nThe planner, for one more node: ${Math.round(await click(page, "layout?if&zone=nice&size=4T"))} ms`);
+  for (const p of pages)
+    console.log(`| ${p.address.replace(/\?id.*/, "")} | ${judge(p.clicks)} | ${judge(p.reloads)} |`);
+  console.log(
+    `\nThe planner, for one more node: ${Math.round(await click(page, "layout?if&zone=nice&size=4T"))} ms`,
+  );
 });
 await browser.close();
 
 function judge(times) {
-  const sorted = times.map(Math.round).sort((a, b) => a - b), median = sorted[rounds >> 1];
+  const sorted = times.map(Math.round).sort((a, b) => a - b),
+    median = sorted[rounds >> 1];
   if (median >= limit) process.exitCode = 1;
   return `${median} (${sorted[0]} to ${sorted.at(-1)})${median >= limit ? " TOO SLOW" : ""}`;
 }

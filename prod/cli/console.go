@@ -35,8 +35,8 @@ func (a *app) signInLink(server *client, scope string) error {
 		return err
 	}
 	return a.print(link, func() {
-		a.printf("Open the console in a browser:\n\n  %s\n\nThe link works once, within %.0f minutes, and has "+
-			"the scope %s. For another one: granary console\n", link.URL, admin.LinkValid.Minutes(), scope)
+		a.printf("Open the console in a browser:\n\n  %s\n\nThe link works once, within %.0f minutes, and "+
+			"has the scope %s. For another one: granary console\n", link.URL, admin.LinkValid.Minutes(), scope)
 	})
 }
 

@@ -76,6 +76,11 @@ func TestFaults(t *testing.T) {
 		{name: "reclaim", file: "[reclaim]\nrequest_max = \"1s\"\n", want: []string{
 			"FILE:2: reclaim.request_max: 1s: want 1m0s to 720h0m0s",
 		}},
+		{name: "console beside objects", env: []string{"GRANARY_ADMIN_CONSOLE_URL=https://a.example",
+			"GRANARY_ADMIN_S3_URL=https://a.example:443"}, want: []string{
+			"GRANARY_ADMIN_CONSOLE_URL: admin.console_url: https://a.example is also admin.s3_url; the " +
+				"console needs a name or a port of its own, at which no objects are served",
+		}},
 		{name: "admin beyond loopback", env: []string{"GRANARY_ADMIN_LISTEN=0.0.0.0:3902"}, want: []string{
 			"GRANARY_ADMIN_LISTEN: admin.listen: 0.0.0.0:3902 is beyond loopback and needs " +
 				"admin.tls_cert and admin.tls_key",

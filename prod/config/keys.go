@@ -156,7 +156,7 @@ func (c *Config) keys() []key {
 			"Address of the console and the admin API, also for /livez, /readyz and /metrics.\n" +
 				"Empty: only the socket. Beyond loopback it needs a certificate. Programs need\n" +
 				"a token: granary token create."},
-		{"admin.url", &c.Admin.URL,
+		{"admin.console_url", &c.Admin.URL,
 			"Where browsers reach the console: \"https://paris.example.org:3903\". Empty: at\nadmin.listen."},
 		{"admin.s3_url", &c.Admin.S3URL,
 			"Where these browsers reach S3 of this node. Empty: at s3.listen."},

@@ -182,11 +182,11 @@ func checkOrigin(url string) error {
 }
 
 func (l *loader) validateAdmin(a Admin) {
-	l.check("admin.url", checkOrigin(a.URL))
+	l.check("admin.console_url", checkOrigin(a.URL))
 	l.check("admin.s3_url", checkOrigin(a.S3URL))
 	if a.URL != "" && strings.TrimSuffix(a.URL, ":443") == strings.TrimSuffix(a.S3URL, ":443") {
-		l.fault(l.where("admin.url"), "admin.url: %s is also admin.s3_url; the console needs a name or a "+
-			"port of its own, at which no objects are served", a.URL)
+		l.fault(l.where("admin.console_url"), "admin.console_url: %s is also admin.s3_url; the console "+
+			"needs a name or a port of its own, at which no objects are served", a.URL)
 	}
 	l.check("admin.listen", checkAddr(a.Listen, true))
 	l.checkPair("admin", a.TLSCert, a.TLSKey)

@@ -71,8 +71,10 @@ func TestAudit(t *testing.T) {
 	want := []audit.Entry{
 		{API: "s3", Key: id, Verified: true, Operation: "PutObject", Bucket: DevBucket, Object: "a b",
 			Status: 200, Received: 5},
-		{API: "s3", Key: id, Operation: "PutObject", Bucket: DevBucket, Object: "a b", Status: 403},
-		{API: "admin", Verified: true, Operation: "POST /v1/nodes", Status: resp.StatusCode},
+		{API: "s3", Key: id, Operation: "PutObject", Bucket: DevBucket, Object: "a b", Status: 403,
+			Error: "SignatureDoesNotMatch"},
+		{API: "admin", Verified: true, Operation: "POST /v1/nodes", Status: resp.StatusCode,
+			Error: "dev_store"},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got)\n%s", diff)

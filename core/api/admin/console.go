@@ -74,7 +74,8 @@ func (h *Handler) presign(r request, _ none) (Link, error) {
 	seconds, err := strconv.ParseUint(cmp.Or(q.Get("seconds"), "60"), 10, 32)
 	valid := time.Duration(seconds) * time.Second
 	if err != nil || valid == 0 || valid > auth.ExpiresMax {
-		return Link{}, badRequest("seconds=%.40q: want 1 to %.0f", q.Get("seconds"), auth.ExpiresMax.Seconds())
+		return Link{}, badRequest("seconds=%.40q: want 1 to %.0f", q.Get("seconds"),
+			auth.ExpiresMax.Seconds())
 	}
 	key, err := h.Buckets.Key(r.ctx, bucket.KeyID(q.Get("key")))
 	if err != nil {

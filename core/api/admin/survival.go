@@ -29,7 +29,8 @@ func (h *Handler) survival(f Facts, c membership.Status) (*Survival, error) {
 		return &Survival{Text: "not known yet; still connecting with " + listNames(names)}, nil
 	}
 	survey := c.Needs.Survey()
-	s := &Survival{Loss: string(survey.Survives()), Text: survey.Text(nodeNamer(c)), Stopped: !survey.Now.Nothing()}
+	s := &Survival{Loss: string(survey.Survives()), Text: survey.Text(nodeNamer(c)),
+		Stopped: !survey.Now.Nothing()}
 	for _, l := range survey.Losses {
 		if l.Node.IsZero() {
 			s.NeededZones = append(s.NeededZones, string(l.Zone))

@@ -13,9 +13,14 @@ export const path = (texts, ...values) => String.raw(texts, ...values.map(v => e
 
 export async function call(method, target, body, token = secret()) {
   const response = await fetch("/v1/" + target, {
-    method, body: body && JSON.stringify(body), headers: { Authorization: "Bearer " + token },
-    cache: "no-store", signal: AbortSignal.timeout(40_000),
-  }).catch(() => { throw new Error("The node does not answer."); });
+    method,
+    body: body && JSON.stringify(body),
+    headers: { Authorization: "Bearer " + token },
+    cache: "no-store",
+    signal: AbortSignal.timeout(40_000),
+  }).catch(() => {
+    throw new Error("The node does not answer.");
+  });
   const answer = await response.json().catch(() => null);
   if (response.ok && answer) return answer;
   if (response.status === 401 && token === secret()) forget();
@@ -27,7 +32,7 @@ export const get = target => call("GET", target);
 
 // resume finds the session of an earlier visit.
 export async function resume() {
-  session = secret() ? session ?? await get("session") : null;
+  session = secret() ? (session ?? (await get("session"))) : null;
 }
 
 // useLink begins a session, which all tabs share. It ends within hours.

@@ -5,10 +5,16 @@ import { resume, session, signOut, useLink, useToken } from "./api.js";
 import { attempt, button, command, complain, field, fill, h, nodes, refresh, say, title } from "./ui.js";
 
 const liveEvery = 5000; // ms
-const parents = new Map([["bucket", "buckets"], ["key", "keys"]]);
-const view = document.getElementById("page"), menu = document.querySelector("nav");
+const parents = new Map([
+  ["bucket", "buckets"],
+  ["key", "keys"],
+]);
+const view = document.getElementById("page"),
+  menu = document.querySelector("nav");
 const controls = () => [...view.querySelectorAll("h1, a, button, input")];
-let latest = 0, timer, shown;
+let latest = 0,
+  timer,
+  shown;
 
 async function load() {
   let [name, query] = location.hash.slice(1).split("?");
@@ -58,13 +64,21 @@ function renew() {
 
 // draw replaces the page, and keeps the keyboard's place in it.
 function draw(content) {
-  const same = shown === location.hash, focus = controls().indexOf(document.activeElement);
-  const parts = nodes(content), old = [...view.children];
-  if (same && parts.length === old.length) parts.forEach((p, i) => p.isEqualNode(old[i]) || old[i].replaceWith(p));
+  const same = shown === location.hash,
+    focus = controls().indexOf(document.activeElement);
+  const parts = nodes(content),
+    old = [...view.children];
+  if (same && parts.length === old.length)
+    parts.forEach((p, i) => p.isEqualNode(old[i]) || old[i].replaceWith(p));
   else fill(view, parts);
   if (!same || menu.hidden === Boolean(session)) {
-    fill(document.getElementById("session"), session &&
-      [h("small", "Scope: " + session.scope), button("Sign out", () => signOut().finally(refresh), "link")]);
+    fill(
+      document.getElementById("session"),
+      session && [
+        h("small", "Scope: " + session.scope),
+        button("Sign out", () => signOut().finally(refresh), "link"),
+      ],
+    );
   }
   menu.hidden = !session;
   shown = location.hash;
@@ -79,12 +93,23 @@ function signIn() {
     event.preventDefault();
     attempt(submit, () => useToken(event.target.elements.token.value.trim()).then(refresh));
   };
-  return [title("Sign in"),
-    h("div.card.narrow", h("h2", "With a link"),
-      h("p", "Run this on the node's machine, and open the link that it prints."), command`sudo granary console`),
-    h("form.card.narrow", { onsubmit }, h("h2", "With a token"),
+  return [
+    title("Sign in"),
+    h(
+      "div.card.narrow",
+      h("h2", "With a link"),
+      h("p", "Run this on the node's machine, and open the link that it prints."),
+      command`sudo granary console`,
+    ),
+    h(
+      "form.card.narrow",
+      { onsubmit },
+      h("h2", "With a token"),
       field("Token", "token", { type: "password", autocomplete: "current-password" }),
-      command`granary token create phone --scope read --expires 90d`, h("div", submit))];
+      command`granary token create phone --scope read --expires 90d`,
+      h("div", submit),
+    ),
+  ];
 }
 
 addEventListener("refresh", show);

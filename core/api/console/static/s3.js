@@ -9,13 +9,16 @@ export class S3 {
   }
 
   sign(op, object, { from, seconds } = {}) {
-    return get(path`buckets/${this.bucket}/presign?op=${op}&object=${object}&key=${this.key}` +
-      path`&from=${from}&seconds=${seconds}`);
+    return get(
+      path`buckets/${this.bucket}/presign?op=${op}&object=${object}&key=${this.key}` +
+        path`&from=${from}&seconds=${seconds}`,
+    );
   }
 
   // send uses XMLHttpRequest, which tells the progress of an upload, and parses XML.
   async send(op, object, { from, body, range, progress } = {}) {
-    const { url } = await this.sign(op, object, { from }), request = new XMLHttpRequest();
+    const { url } = await this.sign(op, object, { from }),
+      request = new XMLHttpRequest();
     request.open(op === "list" ? "GET" : op.toUpperCase(), url);
     if (range) request.setRequestHeader("Range", range);
     if (progress) request.upload.onprogress = event => progress(event.loaded / (event.total || 1));
@@ -24,8 +27,10 @@ export class S3 {
       request.send(body);
     });
     if (request.status === 0) {
-      throw new Error(`The browser cannot use S3 at ${new URL(url).origin}. Check admin.s3_url and its ` +
-        `certificate, and that admin.url is ${location.origin}.`);
+      throw new Error(
+        `The browser cannot use S3 at ${new URL(url).origin}. Check admin.s3_url and its ` +
+          `certificate, and that admin.console_url is ${location.origin}.`,
+      );
     }
     if (request.status < 300) return request;
     throw new Error(text(request.responseXML, "Message") ?? `S3 answers with the status ${request.status}.`);
@@ -36,8 +41,11 @@ export class S3 {
     const all = tag => [...xml.querySelectorAll(tag)];
     return {
       folders: all("CommonPrefixes").map(e => decodeURIComponent(text(e, "Prefix"))),
-      objects: all("Contents").map(e =>
-        ({ key: decodeURIComponent(text(e, "Key")), size: Number(text(e, "Size")), time: text(e, "LastModified") })),
+      objects: all("Contents").map(e => ({
+        key: decodeURIComponent(text(e, "Key")),
+        size: Number(text(e, "Size")),
+        time: text(e, "LastModified"),
+      })),
       next: text(xml, "NextContinuationToken"),
     };
   }

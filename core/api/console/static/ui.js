@@ -5,7 +5,8 @@ export const nodes = list => list.flat(Infinity).filter(Boolean);
 
 // h makes an element: h("p.card", {title: "a"}, "text"). Attributes are optional, and onclick is a listener.
 export function h(selector, ...children) {
-  const [tag, ...classes] = selector.split("."), element = document.createElement(tag);
+  const [tag, ...classes] = selector.split("."),
+    element = document.createElement(tag);
   if (classes.length) element.className = classes.join(" ");
   for (const [name, value] of Object.entries(children[0]?.constructor === Object ? children.shift() : {})) {
     if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
@@ -38,24 +39,28 @@ export function parseSize(text) {
 }
 
 export function duration(seconds) {
-  const [unit, name] = [[86400, "day"], [3600, "hour"], [60, "minute"]].find(([n]) => seconds >= 2 * n) ??
-    [1, "second"];
+  const [unit, name] = [
+    [86400, "day"],
+    [3600, "hour"],
+    [60, "minute"],
+  ].find(([n]) => seconds >= 2 * n) ?? [1, "second"];
   return count(Math.ceil(seconds / unit), name);
 }
 
 // byZone returns pairs of a zone and its nodes, both ordered by name.
 export function byZone(list) {
-  const zones = new Map(), order = n => `${n.zone} ${n.name}`.replace(/\d+/g, d => d.padStart(9, "0"));
-  for (const [, n] of list.map(n => [order(n), n]).sort(([a], [b]) => a < b ? -1 : 1)) {
-    zones.set(n.zone, [...zones.get(n.zone) ?? [], n]);
+  const zones = new Map(),
+    order = n => `${n.zone} ${n.name}`.replace(/\d+/g, d => d.padStart(9, "0"));
+  for (const [, n] of list.map(n => [order(n), n]).sort(([a], [b]) => (a < b ? -1 : 1))) {
+    zones.set(n.zone, [...(zones.get(n.zone) ?? []), n]);
   }
   return [...zones];
 }
 
-// command is a tag for templates. It shows a command line, in which each value is quoted for the shell. A list
-// is several words.
+// command is a tag for templates. It shows a command line, in which each value is quoted for the shell. A
+// list is several words.
 export function command(texts, ...values) {
-  const quote = word => /^[\w./:=+,@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+  const quote = word => (/^[\w./:=+,@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
   const words = values.map(value => nodes([value]).map(quote).join(" "));
   return h("code.command", String.raw(texts, ...words).trim());
 }
@@ -71,28 +76,57 @@ export const state = (tone, text) => h("span.state." + tone, text);
 
 // bar draws parts, each a tone and a share of 1. Its numbers must also be in the text beside it.
 export const bar = (...parts) =>
-  h("span.bar", parts.map(([tone, share]) => h("span." + tone, { style: { width: 100 * share + "%" } })));
+  h(
+    "span.bar",
+    parts.map(([tone, share]) => h("span." + tone, { style: { width: 100 * share + "%" } })),
+  );
 
 // table shows rows, or the text empty. A column without a heading has the buttons.
 export function table(headings, rows, empty) {
   if (!rows.length) return h("p.empty", empty);
-  return h("table",
-    h("thead", h("tr", headings.map(text => h("th", text || h("span.unseen", "Actions"))))),
-    h("tbody", rows.map(row => h("tr", row.map((cell, i) => h("td", { "data-label": headings[i] }, cell))))));
+  return h(
+    "table",
+    h(
+      "thead",
+      h(
+        "tr",
+        headings.map(text => h("th", text || h("span.unseen", "Actions"))),
+      ),
+    ),
+    h(
+      "tbody",
+      rows.map(row =>
+        h(
+          "tr",
+          row.map((cell, i) => h("td", { "data-label": headings[i] }, cell)),
+        ),
+      ),
+    ),
+  );
 }
 
 // pager links to the first and the next page of a list. here is the address of the first.
-export const pager = (here, from, next) => (from || next) && h("p.row.end",
-  from && link(here, "First page"), next && link(`${here}&from=${encodeURIComponent(next)}`, "Next page"));
+export const pager = (here, from, next) =>
+  (from || next) &&
+  h(
+    "p.row.end",
+    from && link(here, "First page"),
+    next && link(`${here}&from=${encodeURIComponent(next)}`, "Next page"),
+  );
 
-export const search = (label, value, address) => h("form.row", {
-  role: "search",
-  onsubmit(event) {
-    event.preventDefault();
-    location.hash = address(event.target.elements.text.value);
-  },
-}, h("input", { type: "search", name: "text", value, placeholder: label, "aria-label": label }),
-h("button", "Find"));
+export const search = (label, value, address) =>
+  h(
+    "form.row",
+    {
+      role: "search",
+      onsubmit(event) {
+        event.preventDefault();
+        location.hash = address(event.target.elements.text.value);
+      },
+    },
+    h("input", { type: "search", name: "text", value, placeholder: label, "aria-label": label }),
+    h("button", "Find"),
+  );
 
 export const needs = (scope, what) =>
   h("div", h("small", `${what} needs the scope ${scope}.`), command`granary console --scope ${scope}`);
@@ -123,17 +157,38 @@ export async function attempt(control, action) {
 export const button = (text, action, kind = "usual") =>
   h("button." + kind, { type: "button", onclick: event => attempt(event.currentTarget, action) }, text);
 
-export const field = (label, name, attributes) => h("label", label,
-  h("input", { name, required: true, autocomplete: "off", autocapitalize: "none", ...attributes }));
+export const field = (label, name, attributes) =>
+  h(
+    "label",
+    label,
+    h("input", { name, required: true, autocomplete: "off", autocapitalize: "none", ...attributes }),
+  );
 export const check = (label, name, attributes) =>
   h("label.check", h("input", { type: "checkbox", name, ...attributes }), label);
-export const choice = (label, name, options, chosen) => h("label", label, h("select", { name },
-  options.map(([value, text]) => h("option", { value, selected: value === chosen }, text))));
+export const choice = (label, name, options, chosen) =>
+  h(
+    "label",
+    label,
+    h(
+      "select",
+      { name },
+      options.map(([value, text]) => h("option", { value, selected: value === chosen }, text)),
+    ),
+  );
 
 // dialog shows something above the page, and returns its form.
 export function dialog(heading, content, close = "Close", ...actions) {
-  const form = h("form.stack", h("h2", heading), content, h("p", { role: "alert" }),
-    h("div.row.end", button(close, () => box.close()), actions));
+  const form = h(
+    "form.stack",
+    h("h2", heading),
+    content,
+    h("p", { role: "alert" }),
+    h(
+      "div.row.end",
+      button(close, () => box.close()),
+      actions,
+    ),
+  );
   const box = h("dialog", { "aria-label": heading, onclose: () => box.remove() }, form);
   document.body.append(box);
   box.showModal();
@@ -143,7 +198,8 @@ export function dialog(heading, content, close = "Close", ...actions) {
 // ask shows a question or a form. run and same get the values of its fields: run acts, and same returns the
 // command that does the same.
 export function ask(heading, content, { verb, kind = "primary", same, run }) {
-  const line = h("div"), submit = h("button." + kind, verb);
+  const line = h("div"),
+    submit = h("button." + kind, verb);
   const form = dialog(heading, [content, line], "Cancel", submit);
   const values = () => Object.fromEntries(new FormData(form));
   form.oninput = () => fill(line, same(values()));
@@ -160,6 +216,10 @@ export function ask(heading, content, { verb, kind = "primary", same, run }) {
 
 // reveal shows a text to take away.
 export function reveal(heading, note, text) {
-  const copy = button("Copy", () => navigator.clipboard.writeText(text).then(() => fill(copy, "Copied")), "primary");
+  const copy = button(
+    "Copy",
+    () => navigator.clipboard.writeText(text).then(() => fill(copy, "Copied")),
+    "primary",
+  );
   dialog(heading, [h("p", note), h("pre", { tabindex: 0 }, text)], "Close", copy);
 }
