@@ -32,7 +32,8 @@ func (e *sessionEnv) Secret(n int) []byte {
 // cut off, and ends.
 func TestSessions(t *testing.T) {
 	w, env := newWorld(), &sessionEnv{}
-	w.api.sessions.env, w.api.Console.URL, w.buckets.stale = env, "http://here", quorum.ErrUnavailable
+	w.api.sessions.env, w.buckets.stale = env, quorum.ErrUnavailable
+	w.api.Console = Console{URL: "http://here", S3: "http://s3"}
 	link := func(scope string) string {
 		var l Link
 		w.must(t, "POST", "/v1/sessions", `{"scope":"`+scope+`"}`, &l)
