@@ -44,7 +44,7 @@ func (s *Store) Inspect(b bucket.BucketID, q Inspection) (out Inspected, err err
 		return out, err
 	}
 	err = s.tables.Local(query.PK, func(r *table.Reader) error {
-		if _, _, err := s.rows.objects.GetRow(r, []byte(q.Key)); err != nil { // reads without a version need it
+		if _, _, err := s.rows.objects.GetRow(r, []byte(q.Key)); err != nil { // plain reads need it
 			return err
 		}
 		rows, err := s.fetchVersion(r, query.Query.Args)
@@ -58,7 +58,7 @@ func (s *Store) Inspect(b bucket.BucketID, q Inspection) (out Inspected, err err
 		case v.ID == q.ID && v.exists():
 			out, err = s.inspectContent(r, v, q)
 			return err
-		case v.head().Stamp.Time().Before(time.UnixMilli(q.Modified)):
+		case v.head().Stamp.Time().Before(time.UnixMilli(q.Modified).UTC()):
 			return ErrNoSuchVersion
 		}
 		return ErrReplaced

@@ -40,7 +40,7 @@ type permit struct {
 
 // holds reports whether the node may still stop, or has stopped and is not back.
 func (p permit) holds(c membership.Status, now time.Time) bool {
-	return now.Sub(time.Unix(p.Given, 0)).Abs() < PermitTime &&
+	return now.Sub(time.Unix(p.Given, 0).UTC()).Abs() < PermitTime &&
 		!slices.ContainsFunc(c.Nodes, func(n membership.NodeStatus) bool {
 			return n.ID == p.Node && n.Starts > p.Starts
 		})

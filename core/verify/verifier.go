@@ -115,10 +115,11 @@ func (v *Verifier) countObjects(ctx context.Context, buckets []target) int64 {
 	for i, b := range buckets {
 		ids[i] = b.ID
 	}
-	sum, err := quota.Sum(ctx, v.Env, ids, func(ctx context.Context, b bucket.BucketID) (object.Usage, error) {
-		u, err := v.Objects.Usage(ctx, b)
-		return object.Usage{Objects: max(u.Objects, u.Versions)}, err
-	})
+	sum, err := quota.Sum(ctx, v.Env, ids,
+		func(ctx context.Context, b bucket.BucketID) (object.Usage, error) {
+			u, err := v.Objects.Usage(ctx, b)
+			return object.Usage{Objects: max(u.Objects, u.Versions)}, err
+		})
 	if err != nil {
 		v.Env.Info("a verification will take longer than its job says: not all buckets were counted")
 	}

@@ -15,7 +15,7 @@ import (
 const (
 	// spotTime is the time after which a spot check begins no other round.
 	spotTime = 45 * time.Second
-	// settleTime is the least age of an object when it is read: its last copy comes after its client's answer.
+	// settleTime is the least age of an object when it is read: its last copy comes after the answer.
 	settleTime = 2 * time.Second
 	// A listing that fails is tried again after listPause, up to spotTries or fullTries times.
 	listPause            = 2 * time.Second
@@ -81,7 +81,7 @@ func (w *walk) step(ctx context.Context) (more bool, err error) {
 	return true, err
 }
 
-// enterBucket begins with the next bucket. In a spot check, that gets an equal share of the time that is left.
+// enterBucket begins with the next bucket. In a spot check, that gets an equal share of the time left.
 func (w *walk) enterBucket(ctx context.Context) {
 	w.At, w.After, w.start, w.wrapped, w.tries = w.rest[0], marker{}, "", false, 0
 	if w.spot {
@@ -102,13 +102,14 @@ func (w *walk) randomKey(ctx context.Context) string {
 	defer cancel()
 	resp, err := methodKey.Call(ctx, w.Endpoint, node, &keyRequest{w.At.ID, w.Env.Rand("verify").Uint64()})
 	if err != nil {
-		w.Env.Warn("a spot check begins at the first key, not at a random one", "bucket", w.At.Name, "err", err)
+		w.Env.Warn("a spot check begins at the first key, not at a random one",
+			"bucket", w.At.Name, "err", err)
 		return ""
 	}
 	return string(resp.Key)
 }
 
-// leaveIfLate ends the bucket of a spot check after a time. Objects that were read in part count by that part.
+// leaveIfLate ends the bucket of a spot check after a time. Objects that are partly read count by that part.
 func (w *walk) leaveIfLate(end time.Duration) {
 	if !w.spot || w.Env.Now() < end || len(w.page) == 0 && w.next == nil {
 		return

@@ -93,7 +93,8 @@ var incidental = regexp.MustCompile(`\d\d:\d\d|\d+\.\d ms|up \d\w+|cluster  \w+|
 func (s *troubled) do(words []string) string {
 	if words[0] == "granary" {
 		var out bytes.Buffer
-		code := Main(context.Background(), World{Args: append(words[1:], "--admin", s.url), Out: &out, Err: &out})
+		code := Main(context.Background(), World{Args: append(words[1:], "--admin", s.url),
+			Out: &out, Err: &out})
 		if code != 0 {
 			fmt.Fprintf(&out, "-- exit %d\n", code)
 		}

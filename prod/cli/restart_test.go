@@ -57,8 +57,8 @@ func TestRollingRestart(t *testing.T) {
 func TestInitAsksForSites(t *testing.T) {
 	for typed, want := range map[string]int{"\n": 3, "5\n": 3, "2\n": 0, "many\n": -1, "0\n": -1, "": -1} {
 		var said strings.Builder
-		zones, err := initCmd{Replicas: 3}.minZones(&app{World: World{In: strings.NewReader(typed), Err: &said}},
-			true)
+		a := &app{World: World{In: strings.NewReader(typed), Err: &said}}
+		zones, err := initCmd{Replicas: 3}.minZones(a, true)
 		if err != nil {
 			zones = -1
 		}
@@ -79,7 +79,8 @@ func TestNextStepAfterJoin(t *testing.T) {
 		if n.Syncing {
 			s.Stored = &admin.Stored{Buckets: 1}
 		}
-		if err := (&app{World: World{Out: &said}}).joined(s); err != nil || !strings.Contains(said.String(), want) {
+		a := &app{World: World{Out: &said}}
+		if err := a.joined(s); err != nil || !strings.Contains(said.String(), want) {
 			t.Errorf("%v: %s; want %s", err, &said, want)
 		}
 	}

@@ -27,8 +27,8 @@ func (c initCmd) minZones(a *app, person bool) (int, error) {
 	case sites >= c.Replicas:
 		return c.Replicas, nil
 	case sites == 1 || sites == 2:
-		fmt.Fprintf(a.Err, "With %s, the loss of a site can stop the cluster: it takes three to survive that. "+
-			"Sites can be added later.\n", plural(sites, "site"))
+		fmt.Fprintf(a.Err, "With %s, the loss of a site can stop the cluster: it takes three to survive "+
+			"that. Sites can be added later.\n", plural(sites, "site"))
 	}
 	return c.MinZones, nil // 0 spreads the copies over sites that come later, too
 }

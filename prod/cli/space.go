@@ -62,7 +62,8 @@ func (t *table) fill(site, node string, f health.Fill) {
 	if f.Days > 0 {
 		days = fmt.Sprint(f.Days)
 	}
-	t.row(site, node, approx(f.Capacity), approx(f.Used), approx(f.Free), fmt.Sprintf("%d %%", f.Percent), days)
+	t.row(site, node, approx(f.Capacity), approx(f.Used), approx(f.Free),
+		fmt.Sprintf("%d %%", f.Percent), days)
 }
 
 // shares prints buckets or access keys.

@@ -39,7 +39,8 @@ func (c nodeStopCheckCmd) Run(a *app) error {
 func (a *app) awaitYes(method, path string, end time.Time) (admin.StopCheck, error) {
 	for said := ""; ; a.pause() {
 		var s admin.StopCheck
-		if err := a.ask(method, path, nil, &s); err != nil || s.May || s.Until == "" || !time.Now().Before(end) {
+		err := a.ask(method, path, nil, &s)
+		if err != nil || s.May || s.Until == "" || !time.Now().Before(end) {
 			return s, err
 		}
 		if why := refusedStop(s); why != said {

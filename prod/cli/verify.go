@@ -61,7 +61,7 @@ func (c verifyCmd) await(a *app, begun *verify.Report) error {
 			r = now.Full
 		}
 		if r == nil || !r.Began.Equal(begun.Began) {
-			return errors.New("the verification was cancelled, or its node restarted: see granary verify --last")
+			return errors.New("it was cancelled, or the node restarted: see granary verify --last")
 		}
 		if r.Running() {
 			continue
@@ -78,8 +78,8 @@ var verdictAdvice = map[verify.Verdict]string{
 	verify.Degraded: "copies are lacking. Nodes that are up repair theirs: see granary status, and verify " +
 		"again later",
 	verify.Unknown: "not all buckets could be read: granary status names the nodes that are down",
-	verify.Unreadable: "some objects cannot be read. Bring back nodes and disks that are away; if there are " +
-		"none, see granary block lost",
+	verify.Unreadable: "some objects cannot be read. Bring back nodes and disks that are away; if there " +
+		"are none, see granary block lost",
 }
 
 func (a *app) lastVerifications() error {
@@ -151,7 +151,8 @@ func (a *app) verification(r *verify.Report) {
 	a.printf("%s\nread     %s, %s, of %s\n", verdictLine(r), plural(int(r.Objects), "object"),
 		approx(r.Bytes), scope)
 	for _, c := range r.Classes {
-		a.printf("         %d with %s in %s\n", c.Objects, admin.CopiesText(c.Copies), plural(c.Sites, "site"))
+		a.printf("         %d with %s in %s\n", c.Objects, admin.CopiesText(c.Copies),
+			plural(c.Sites, "site"))
 	}
 	if r.Changed > 0 {
 		a.printf("         %d more were replaced or deleted meanwhile\n", r.Changed)
@@ -160,7 +161,8 @@ func (a *app) verification(r *verify.Report) {
 		a.printf("not read %s\n", text)
 	}
 	if !r.Running() {
-		a.printf("when     %s to %s UTC\nsigned   by %s, id %s\n", day(r.Began), day(r.Ended), r.Node, r.Signer())
+		a.printf("when     %s to %s UTC\n", day(r.Began), day(r.Ended))
+		a.printf("signed   by %s, id %s\n", r.Node, r.Signer())
 	}
 	a.faultsOf(r)
 }

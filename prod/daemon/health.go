@@ -31,7 +31,8 @@ func (d *Daemon) healthGauges() {
 			return math.NaN()
 		})
 	}
-	ofNode("node_used_bytes", "Blocks and metadata of this node.", func(f health.Fill) int64 { return f.Used })
+	ofNode("node_used_bytes", "Blocks and metadata of this node.",
+		func(f health.Fill) int64 { return f.Used })
 	ofNode("node_free_bytes", "What is left of its capacity, or of its disks.",
 		func(f health.Fill) int64 { return f.Free })
 	ofNode("node_days_left", "Days until it is full; 0: no forecast.",

@@ -38,7 +38,8 @@ func TestOneStopsAtATime(t *testing.T) {
 		asks := func(method, path string, waitsFor *Machine) {
 			t.Helper()
 			s := answerOf[admin.StopCheck](c, method, path, "")
-			if s.May != (waitsFor == nil) || !s.May && !strings.Contains(s.Until, "permit of "+waitsFor.Name) {
+			if s.May != (waitsFor == nil) ||
+				!s.May && !strings.Contains(s.Until, "permit of "+waitsFor.Name) {
 				t.Fatalf("seed %d: %s %s: %+v", seed, method, path, s)
 			}
 		}

@@ -24,7 +24,8 @@ func TestCapacityIsALimit(t *testing.T) {
 	w, c := withBucket(t, o)
 	for i := range int64(20) {
 		f := c.fullness()
-		if left := (20 - i) * size; f.Room > left || f.Room < left-size/5 || (len(f.Warnings) > 0) != (i >= 17) {
+		left := (20 - i) * size
+		if f.Room > left || f.Room < left-size/5 || (len(f.Warnings) > 0) != (i >= 17) {
 			t.Fatalf("with %d objects: room for %d, warnings %q", i, f.Room, f.Warnings)
 		}
 		c.store(fmt.Sprint(i), size)

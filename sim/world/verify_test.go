@@ -104,7 +104,8 @@ func TestVerifyFindsDamage(t *testing.T) {
 	}
 
 	draws := []uint64{0, 300} // the first record from the key on, and the bit
-	m[2].kv.FlipBitFrom(m[2].rowsOf(table.Content)[0], func() (n uint64) { n, draws = draws[0], draws[1:]; return })
+	m[2].kv.FlipBitFrom(m[2].rowsOf(table.Content)[0],
+		func() (n uint64) { n, draws = draws[0], draws[1:]; return })
 	m[1].Disk.FlipBit(once, 9)
 	m[0].Disk.BreakSector(twice)
 	m[1].Disk.FlipBit(twice, 77)
@@ -112,11 +113,12 @@ func TestVerifyFindsDamage(t *testing.T) {
 		one.Disk.FlipBit(all, 1)
 		one.Node.Jobs().Find(block.ResyncJob).Pause()
 	}
-	c.finds(c.verify(`{"full":true}`), "unreadable, 1 with 3 in 3, 2 with 2 in 2, 1 with 1 in 1, 1 with 0 in 0",
+	c.finds(c.verify(`{"full":true}`),
+		"unreadable, 1 with 3 in 3, 2 with 2 in 2, 1 with 1 in 1, 1 with 0 in 0",
 		"a1: 2 damaged, 0 missing, 0 unanswered", "b1: 3 damaged, 0 missing, 0 unanswered",
 		"c1: 2 damaged, 0 missing, 0 unanswered", "thrice: 0", "twice: 1", "a-small: 2", "once: 2")
 	s := answerOf[admin.Status](c.from(2), "GET", "/v1/status", "")
-	if s.Integrity.Degraded != 3 || !strings.Contains(fmt.Sprint(s.Warnings), "1 of the objects had no whole") {
+	if s.Integrity.Degraded != 3 || !strings.Contains(fmt.Sprint(s.Warnings), "1 of the objects had") {
 		t.Errorf("another node says %+v, and warns %q", s.Integrity, s.Warnings)
 	}
 
@@ -166,7 +168,8 @@ func TestVerifyVersionsAndParts(t *testing.T) {
 	list, last := "", unique("last", 7)
 	for i, data := range [][]byte{unique("first", 5<<20+1), last} { // a block more than the size suggests
 		a := c.expect(200, "PUT", fmt.Sprintf("/photos/parts?partNumber=%d&uploadId=%s", i+1, id), data)
-		list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", i+1, a.Header().Get("ETag"))
+		list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>",
+			i+1, a.Header().Get("ETag"))
 	}
 	c.expect(200, "POST", "/photos/parts?uploadId="+id,
 		[]byte("<CompleteMultipartUpload>"+list+"</CompleteMultipartUpload>"))
@@ -196,7 +199,8 @@ func manyObjects(t *testing.T) (*World, *client) {
 // A spot check ends in time, and says if it is a sample. It can begin at any object.
 func TestSpotCheck(t *testing.T) {
 	w, c := manyObjects(t)
-	if r := c.verify(""); !r.Sample || r.Objects == 0 || r.Objects >= 600 || r.Ended.Sub(r.Began) > time.Minute {
+	r := c.verify("")
+	if !r.Sample || r.Objects == 0 || r.Objects >= 600 || r.Ended.Sub(r.Began) > time.Minute {
 		t.Errorf("slowly: %+v", r)
 	}
 	if i := answerOf[admin.Integrity](c, "GET", "/v1/verify", ""); i.Complete != nil {
