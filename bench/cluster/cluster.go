@@ -96,14 +96,18 @@ func Init(ctx context.Context, o Options, replicas int) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{Nodes: []*Node{n}}
-	err = n.launch("init", "--replicas", fmt.Sprint(replicas), "--zone", n.Zone)
-	if err == nil {
-		err = n.await(ctx, "create a cluster", func() error { _, err := n.tokens(); return err })
-	}
-	if err != nil {
+	if err := n.Init(ctx, replicas); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
+}
+
+// Init starts the node by granary init, and waits for a join token.
+func (n *Node) Init(ctx context.Context, replicas int) error {
+	if err := n.launch("init", "--replicas", fmt.Sprint(replicas), "--zone", n.Zone); err != nil {
+		return err
+	}
+	return n.await(ctx, "create a cluster", func() error { _, err := n.tokens(); return err })
 }
 
 var tokenForm = regexp.MustCompile(`granary-join-[A-Za-z0-9_-]+`)

@@ -83,6 +83,9 @@ func freePorts(count int) ([]string, error) {
 // Binary is the path of granary.
 func (n *Node) Binary() string { return n.binary }
 
+// SetBinary changes the program of commands and starts from now on.
+func (n *Node) SetBinary(path string) { n.binary = path }
+
 // Env returns the environment of the node's commands, with its folder and ports, and without variables of
 // other stores.
 func (n *Node) Env() []string { return slices.Clone(n.env) }

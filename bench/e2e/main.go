@@ -20,6 +20,7 @@ import (
 type scene struct {
 	binary string
 	folder string // for data, logs and files of clients
+	before string // commit from which to upgrade; empty: the last one
 	seed   uint64
 	kills  int
 	*report
@@ -37,6 +38,7 @@ func run() int {
 	flag.StringVar(&s.binary, "granary", "bin/granary", "path of the binary")
 	flag.Uint64Var(&s.seed, "seed", uint64(time.Now().UnixNano()), "seed of the load under kills")
 	flag.IntVar(&s.kills, "kills", 20, "how often a node is killed")
+	flag.StringVar(&s.before, "before", "", "commit from which to upgrade (the last one)")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
@@ -73,6 +75,8 @@ var stories = []struct {
 }{
 	{"dev", devStory},
 	{"join", joinStory},
+	{"grow", growStory},
+	{"upgrade", upgradeStory},
 	{"kill", killStory},
 }
 

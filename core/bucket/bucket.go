@@ -76,6 +76,8 @@ type Bucket struct {
 	Quota Quota
 	// CopyTo is where the bucket is copied to; nil: nowhere.
 	CopyTo *CopyTo
+	// Source has the objects that an import has not brought yet; nil: there are none.
+	Source *Source
 }
 
 // Quota bounds content. 0: no bound.

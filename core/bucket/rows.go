@@ -61,6 +61,8 @@ type bucketRow struct {
 	Notification crdt.LWW[*Notification] `cbor:"13,keyasint,omitzero"`
 	// CopyTo is nil if the bucket is not copied.
 	CopyTo crdt.LWW[*CopyTo] `cbor:"14,keyasint,omitzero"`
+	// Source is nil if the bucket has no read-through.
+	Source crdt.LWW[*Source] `cbor:"15,keyasint,omitzero"`
 }
 
 // Join implements crdt.Lattice.
@@ -76,7 +78,7 @@ func (b bucketRow) Join(o bucketRow) bucketRow {
 			out.Versioning = out.Versioning.Join(r.Versioning)
 			out.ObjectLock = out.ObjectLock.Join(r.ObjectLock)
 			out.Notification = out.Notification.Join(r.Notification)
-			out.CopyTo = out.CopyTo.Join(r.CopyTo)
+			out.CopyTo, out.Source = out.CopyTo.Join(r.CopyTo), out.Source.Join(r.Source)
 		}
 	}
 	return out
@@ -86,7 +88,7 @@ func (b bucketRow) Join(o bucketRow) bucketRow {
 func (b bucketRow) stamp() hlc.Stamp {
 	newest := max(b.Incarnation.Stamp, b.CORS.Stamp, b.Level.Stamp, b.Policy.Stamp, b.Block.Stamp,
 		b.Site.Stamp, b.Quota.Stamp, b.Tags.Stamp, b.Lifecycle.Stamp, b.ObjectLock.Stamp,
-		b.Notification.Stamp, b.CopyTo.Stamp)
+		b.Notification.Stamp, b.CopyTo.Stamp, b.Source.Stamp)
 	for _, g := range b.Grants.All() {
 		newest = max(newest, g.Stamp)
 	}
@@ -103,7 +105,7 @@ func (b bucketRow) bucket(name string, of *policies) (Bucket, bool) {
 		Consistency: b.Level.Value, Policy: of.load(name, b.Policy.Value), Block: b.Block.Value,
 		Site: b.Site.Value, Quota: b.Quota.Value, Versioning: b.Versioning.Value, Tags: b.Tags.Value,
 		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value,
-		Notification: b.Notification.Value, CopyTo: b.CopyTo.Value}
+		Notification: b.Notification.Value, CopyTo: b.CopyTo.Value, Source: b.Source.Value}
 	for key, g := range b.Grants.All() {
 		if g.Value == 0 {
 			continue

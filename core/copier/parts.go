@@ -64,7 +64,7 @@ func (c *copying) sendParts(ctx context.Context, to *there, o *object.Object, h 
 	if resumed && s3client.ETagOf(parts) != info.ETag {
 		return errors.Join(errParts, c.abort(ctx, to, info.Key, up))
 	}
-	if err := to.Complete(ctx, key, up.ID, parts); err != nil {
+	if err := to.Complete(ctx, key, up.ID, nil, parts); err != nil {
 		return err
 	}
 	return c.remember(ctx, info.Key, nil)

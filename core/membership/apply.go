@@ -37,6 +37,7 @@ func (c *Cluster) runPeriodicTasks(ctx context.Context) {
 	doc, _ := c.snapshot()
 	c.finish(doc)
 	c.repairInTurn(doc)
+	c.growInTurn(doc)
 	if len(doc.ID) == 0 || doc.Founder != c.env.Self() || doc.Layout != nil || doc.missing() != "" {
 		return
 	}

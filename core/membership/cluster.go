@@ -55,6 +55,10 @@ type Config struct {
 	Group    *rt.Group    // of the node
 	Identity rpc.Identity // the node's own seed
 	Self     Member       // this node's address and name
+	// Program is what this node runs. The endpoint must announce its level.
+	Program Program
+	// Stored returns the bytes of the objects that this node has. nil: none.
+	Stored func() (uint64, error)
 	// StoreID identifies Store. Each store of a node has another id.
 	StoreID []byte
 	// Incarnation returns the durable identity and age of the store. If it is nil, the node does not detect
@@ -79,6 +83,8 @@ type Cluster struct {
 	identity rpc.Identity
 	self     Member
 	storeID  []byte
+	program  Program
+	stored   func() (uint64, error)
 	endpoint *rpc.Endpoint
 	agree    Agreement
 
@@ -89,7 +95,7 @@ type Cluster struct {
 	kick       rt.Waiter     // wakes the gossip
 	// since when a version that this node accepted is undecided; 0: none. Only runGossip uses it
 	unheard time.Duration
-	// when this node tries next to replace the copies of removed nodes. Only runGossip uses it
+	// when this node tries next to apply a layout by itself. Only runGossip uses it
 	repairAt time.Duration
 
 	lock         rt.Locker // guards the fields below
@@ -110,16 +116,18 @@ type Cluster struct {
 	contested    hlc.Stamp // the newest at which others said something of this node
 	testimony    map[rt.NodeID]testimony
 	introduced   map[rt.NodeID]introduction
-	onChange     []func() // called when the document changes
+	versions     map[rt.NodeID]string // of the programs of members
+	onChange     []func()             // called when the document changes
 }
 
 // Open loads the cluster document from the store and stores the guard that belongs to it. The result answers
 // look-ups at once; Start begins gossip.
 //
-// Errors: of the store; codec.ErrCorrupt if the document is damaged.
+// Errors: of the store; codec.ErrCorrupt if the document is damaged; ErrOldProgram.
 func Open(c Config) (*Cluster, error) {
 	cl := &Cluster{env: c.Env, store: c.Store, clock: c.Clock, group: c.Group, identity: c.Identity,
-		self: c.Self, storeID: c.StoreID,
+		self: c.Self, storeID: c.StoreID, program: c.Program, stored: c.Stored,
+		versions: map[rt.NodeID]string{},
 		entering: rt.NewMutex(c.Env), applying: rt.NewMutex(c.Env), write: rt.NewMutex(c.Env),
 		broadcasts: rt.NewSemaphore(c.Env, broadcastsMax), kick: c.Env.NewWaiter(),
 		lock: c.Env.NewLock(), tokens: map[rt.NodeID]time.Time{}, joining: map[rt.NodeID]rpc.Route{},
@@ -141,6 +149,9 @@ func Open(c Config) (*Cluster, error) {
 		return cl.incarnations.load(r, cl.doc, c.Env.Self(), c.StoreID)
 	})
 	if err != nil {
+		return nil, err
+	}
+	if err := cl.doc.admits(c.Program.Level); err != nil {
 		return nil, err
 	}
 	cl.cache = derive(cl.doc, encode(cl.doc), &derived{})
@@ -309,7 +320,7 @@ func (c *Cluster) commit(ctx context.Context, after document) (changed bool, err
 		after.Stable = after.Number()
 		next = derive(after, encode(after), next)
 	}
-	sealed, err := codec.Seal(kindDocument, 1, next.raw)
+	sealed, err := codec.Seal(kindDocument, after.storedVersion(), next.raw)
 	if err != nil {
 		return false, err
 	}

@@ -25,9 +25,12 @@ const (
 )
 
 // credible returns what this node believes of a peer's document, entry by entry. So a lie blocks no honest
-// change. A node without a layout believes everything: the token names the key of the member that admits it,
-// and no data exists yet that a lie could harm.
+// change. A node without a layout believes all but the level: the token names the key of the member that
+// admits it, and no data exists yet that a lie could harm.
 func (c *Cluster) credible(from rt.NodeID, ours, theirs document) document {
+	if theirs.Level > ours.Level && (theirs.Level > c.program.Level || len(c.older(ours, theirs.Level)) > 0) {
+		theirs.Level = ours.Level
+	}
 	if ours.Layout == nil {
 		return theirs
 	}

@@ -13,7 +13,7 @@ import (
 	"granary/core/rt"
 )
 
-var kindDocument = codec.Register(0x01, 1, "cluster document")
+var kindDocument = codec.Register(0x01, 2, "cluster document")
 
 // Limits of a Member.
 const (
@@ -78,13 +78,14 @@ type document struct {
 	Staged  layout.Staged `cbor:"4,keyasint"`
 	// Layouts has fields 5 to 8.
 	migration.Layouts
+	Level FeatureLevel `cbor:"9,keyasint,omitempty"`
 }
 
 // Join implements crdt.Lattice. The founder sets ID and Founder, once. Documents of different clusters are
 // never joined (the lower ID would win).
 func (d document) Join(o document) document {
 	j := document{ID: d.ID, Founder: d.Founder, Members: d.Members.Join(o.Members),
-		Staged: d.Staged.Join(o.Staged), Layouts: d.Layouts.Join(o.Layouts)}
+		Staged: d.Staged.Join(o.Staged), Layouts: d.Layouts.Join(o.Layouts), Level: max(d.Level, o.Level)}
 	if len(d.ID) == 0 || len(o.ID) > 0 && bytes.Compare(o.ID, d.ID) < 0 {
 		j.ID, j.Founder = o.ID, o.Founder
 	}

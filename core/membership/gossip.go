@@ -29,8 +29,9 @@ const (
 
 // gossipRequest has the document as it is encoded already: once for a change, not once for each member.
 type gossipRequest struct {
-	Digest [32]byte        `cbor:"1,keyasint"`
-	Doc    cbor.RawMessage `cbor:"2,keyasint,omitempty"`
+	Digest  [32]byte        `cbor:"1,keyasint"`
+	Doc     cbor.RawMessage `cbor:"2,keyasint,omitempty"`
+	Version string          `cbor:"3,keyasint,omitempty"` // of the asker's program
 }
 
 type gossipResponse struct {
@@ -40,6 +41,7 @@ type gossipResponse struct {
 	LastHeard *lastHeard      `cbor:"4,keyasint,omitempty"` // of the asker's store, as the answerer knows it
 	// Compliance is the reading of the answerer's compliance clock.
 	Compliance time.Duration `cbor:"5,keyasint,omitempty"`
+	Version    string        `cbor:"6,keyasint,omitempty"` // of the answerer's program
 }
 
 // methodGossip goes from a node to another one: it compares the cluster documents by digest, merges them if
@@ -63,6 +65,7 @@ func encode(d document) encoded {
 // handleGossip merges the asker's document, and answers with this node's if they still differ.
 func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipRequest) (*gossipResponse,
 	error) {
+	c.noteVersion(from, req.Version)
 	if _, cache := c.snapshot(); len(req.Doc) > 0 && cache.digest != req.Digest {
 		changed, err := c.mergeRaw(ctx, from, req.Doc)
 		if err != nil {
@@ -73,7 +76,7 @@ func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipR
 		}
 	}
 	resp := &gossipResponse{Wall: c.env.Wall().UnixMilli(), Stamp: c.clock.Reached(),
-		LastHeard: c.lastHeardOf(from), Compliance: c.ComplianceTime()}
+		LastHeard: c.lastHeardOf(from), Compliance: c.ComplianceTime(), Version: c.program.Version}
 	if _, cache := c.snapshot(); cache.digest != req.Digest {
 		resp.Doc = cache.raw
 	}
@@ -86,7 +89,7 @@ func (c *Cluster) exchange(ctx context.Context, peer rt.NodeID, full bool) error
 	ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
 	defer cancel()
 	_, cache := c.snapshot()
-	req := &gossipRequest{Digest: cache.digest}
+	req := &gossipRequest{Digest: cache.digest, Version: c.program.Version}
 	if full {
 		req.Doc = cache.raw
 	}
@@ -102,13 +105,15 @@ func (c *Cluster) exchange(ctx context.Context, peer rt.NodeID, full bool) error
 	if cache.digest == blake3.Sum256(resp.Doc) {
 		return nil
 	}
-	_, err = methodGossip.Call(ctx, c.endpoint, peer, &gossipRequest{Digest: cache.digest, Doc: cache.raw})
+	_, err = methodGossip.Call(ctx, c.endpoint, peer,
+		&gossipRequest{Digest: cache.digest, Doc: cache.raw, Version: c.program.Version})
 	return err
 }
 
 // onAnswer learns what a peer's answer says. took is its round trip.
 func (c *Cluster) onAnswer(ctx context.Context, peer rt.NodeID, resp *gossipResponse,
 	took time.Duration) error {
+	c.noteVersion(peer, resp.Version)
 	c.onClockReading(peer, resp, took)
 	if len(resp.Doc) > 0 {
 		if _, err := c.mergeRaw(ctx, peer, resp.Doc); err != nil {

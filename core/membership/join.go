@@ -175,6 +175,10 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	if doc, _ := c.snapshot(); doc.removed(req.Node) {
 		return nil, refused
 	}
+	level, _ := c.endpoint.Feature(from)
+	if err := c.document().admits(FeatureLevel(level)); err != nil {
+		return nil, err
+	}
 	if err := c.useToken(ctx, from); err != nil {
 		return nil, err
 	}

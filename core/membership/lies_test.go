@@ -293,7 +293,7 @@ func TestLiesInTheDocument(t *testing.T) {
 			for _, m := range w.honest {
 				// An error is right too: a malformed document is refused as a whole.
 				_, _ = methodGossip.Call(ctx, c.endpoint, m.env.Self(),
-					&gossipRequest{blake3.Sum256(forged), forged})
+					&gossipRequest{Digest: blake3.Sum256(forged), Doc: forged})
 			}
 			return nil
 		})
@@ -370,7 +370,7 @@ func TestInventedMembers(t *testing.T) {
 	}
 	to := w.honest[0]
 	w.must(w.liar, func(ctx context.Context, c *Cluster) error {
-		_, err := methodGossip.Call(ctx, c.endpoint, to.env.Self(), &gossipRequest{blake3.Sum256(raw), raw})
+		_, err := methodGossip.Call(ctx, c.endpoint, to.env.Self(), &gossipRequest{Digest: blake3.Sum256(raw), Doc: raw})
 		return err
 	})
 	if n := len(to.c.document().members()) - len(w.machines); n == 0 || n > tokensMax {

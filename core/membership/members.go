@@ -35,7 +35,7 @@ func (c *Cluster) Found(ctx context.Context, params layout.Params, role layout.R
 		if err := role.Validate(); err != nil {
 			return doc, fmt.Errorf("%w: %w", ErrUnsuitable, err)
 		}
-		return document{ID: c.env.Secret(16), Founder: self,
+		return document{ID: c.env.Secret(16), Founder: self, Level: c.program.Level,
 			Members: aMember(self, stamp, c.self, migration.NodeProgress{Generation: 1, Store: c.storeID}),
 			Staged:  layout.Staged{}.WithParams(stamp, params).WithRole(stamp, role)}, nil
 	})

@@ -262,7 +262,7 @@ func (c *Cluster) dismiss(ctx context.Context, cluster []byte, id rt.NodeID) {
 	defer cancel()
 	raw, err := codec.Marshal(document{ID: cluster, Members: members{}.With(id, membership{Removed: true})})
 	if err == nil {
-		_, err = methodGossip.Call(ctx, c.endpoint, id, &gossipRequest{blake3.Sum256(raw), raw})
+		_, err = methodGossip.Call(ctx, c.endpoint, id, &gossipRequest{Digest: blake3.Sum256(raw), Doc: raw})
 	}
 	if err != nil {
 		c.env.Debug("a removed node could not be told", "node", id.Short(), "err", err)

@@ -53,6 +53,8 @@ type Status struct {
 	// ClockOffset is how far this node's clock is ahead of the median. Beyond hlc.SkewMax its writes are
 	// refused.
 	ClockOffset time.Duration
+	Level       FeatureLevel
+	Growth      *Growth // nil unless the layout has one storage node
 }
 
 // NodeStatus is one member, as this node sees it.
@@ -77,6 +79,8 @@ type NodeStatus struct {
 	Disks DiskState
 	// Bandwidth is the measured throughput from this node to the member, in bytes per second; 0 if unknown.
 	Bandwidth uint64
+	// Program is what it ran when this node heard of it last; nil if that is unknown.
+	Program *Program
 }
 
 // Status describes the cluster as this node sees it.
@@ -84,6 +88,7 @@ func (c *Cluster) Status() Status {
 	doc, cache := c.snapshot()
 	s := Status{ID: doc.ID, Founder: doc.Founder, Layout: doc.Layout, Missing: c.Missing(),
 		ClockOffset: c.ClockOffset(), Removed: doc.removed(c.env.Self())}
+	s.Level, s.Growth = doc.Level, doc.growth()
 	if doc.Migrating() {
 		s.Before = doc.Before
 	}
@@ -113,6 +118,7 @@ func (c *Cluster) Status() Status {
 			n.RTT = rtt.Mean
 		}
 		n.Bandwidth = uint64(c.endpoint.Bandwidth(id))
+		n.Program = c.programOf(id)
 		s.Nodes = append(s.Nodes, n)
 	}
 	return s

@@ -82,6 +82,8 @@ type Config struct {
 	RPC       *rpc.Config  // nil: rpc.DefaultConfig
 	Room      func() error // as table.Config has it; nil: there is always room for metadata
 	Audit     audit.Sink   // of the requests of S3 and K2V clients; nil: none
+	// Program is what this node runs. Only simulations have another level than membership.LevelMax.
+	Program membership.Program
 	// Encrypted says that KV and Disk encrypt what they store.
 	Encrypted bool
 	Rates     *fair.Rates // of each client; nil: no limit
@@ -162,7 +164,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		Group: n.group, Identity: c.Identity,
 		Self:    membership.Member{Addr: addr, Name: c.Name, Encrypted: c.Encrypted},
 		StoreID: n.store.ID, Incarnation: n.incarnation, Base: n.store.Base, Kept: c.KV,
-		RolledBack: n.rolledBack})
+		RolledBack: n.rolledBack, Program: c.Program, Stored: n.stored})
 	if err != nil {
 		return nil, err
 	}
@@ -184,6 +186,7 @@ func (n *Node) compose(c Config) error {
 		cfg = *c.RPC
 	}
 	cfg.Clock = heard{n.clock}
+	cfg.Feature = uint32(c.Program.Level)
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
@@ -227,12 +230,23 @@ func (n *Node) compose(c Config) error {
 	n.s3 = s3.New(s3.Config{Env: env, Objects: s3.Over(n.objects), Buckets: n.buckets, Region: c.Region,
 		SigV2: c.SigV2, Domain: c.Domains, SiteURL: c.SiteURL, Ready: n.Ready, Documents: documents,
 		Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax, Quotas: n.quotas,
-		Audit: c.Audit})
+		Audit: c.Audit, Outbound: c.Outbound})
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, Objects: n.objects, S3: n.s3,
 		Domains: c.Sites})
 	n.k2v = k2vapi.New(k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Region: c.Region,
 		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit})
 	return nil
+}
+
+// stored returns the bytes of the objects and uploads that this node has.
+func (n *Node) stored() (sum uint64, err error) {
+	all, err := n.buckets.All()
+	for i := 0; i < len(all) && err == nil; i++ {
+		var u object.Usage
+		u, _, err = n.objects.UsageHere(all[i].ID)
+		sum += uint64(u.Bytes + u.UploadBytes)
+	}
+	return sum, err
 }
 
 // rows are the tables of every node.

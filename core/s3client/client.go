@@ -29,7 +29,8 @@ const (
 	speedMin   = 64 << 10 // bytes per second
 )
 
-// Bucket is a bucket of another store. All fields but Region are needed. Safe for concurrent use.
+// Bucket is a bucket of another store. All fields but Region and NoReadThrough are needed. Safe for
+// concurrent use.
 type Bucket struct {
 	Env      rt.Env // its wall clock signs, and its tasks wait
 	HTTP     outbound.Client
@@ -38,7 +39,12 @@ type Bucket struct {
 	Region   string // empty: us-east-1
 	Key      string // of access
 	Secret   string
+	// NoReadThrough asks a granary to answer without the source of an import.
+	NoReadThrough bool
 }
+
+// HeaderReadThrough is the header that asks for that, with the value off.
+const HeaderReadThrough = "X-Granary-Read-Through"
 
 // Error is the answer of a store that refuses a request.
 type Error struct {
@@ -161,6 +167,9 @@ func (b *Bucket) sign(ctx context.Context, q request) (r *http.Request, sent *rt
 	}
 	if r.URL.RawQuery = strings.ReplaceAll(q.query.Encode(), "+", "%20"); q.header != nil {
 		r.Header = q.header.Clone()
+	}
+	if b.NoReadThrough {
+		r.Header.Set(HeaderReadThrough, "off")
 	}
 	if r.ContentLength = q.size; q.size == 0 {
 		r.Body = http.NoBody

@@ -65,7 +65,7 @@ func TestRefusals(t *testing.T) {
 	}{
 		{503, doc, func(ctx context.Context, b *Bucket) error { return b.Delete(ctx, "k", "") },
 			`DELETE "k": status 503: Busy: later`},
-		{200, doc, func(ctx context.Context, b *Bucket) error { return b.Complete(ctx, "k", "u", nil) },
+		{200, doc, func(ctx context.Context, b *Bucket) error { return b.Complete(ctx, "k", "u", nil, nil) },
 			`POST "k": status 200: Busy: later`},
 		{404, "", head, `HEAD "k": status 404`},
 		{301, "", head, `HEAD "k": status 301: http://elsewhere/`},

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -27,6 +28,7 @@ func (v *Version) Marker() bool { return v.XMLName.Local == "DeleteMarker" }
 // Page is a page of a listing, ordered by key, the newest version first.
 type Page struct {
 	Versions []Version
+	Prefixes []string // common prefixes, if a delimiter was given
 	// NextKey and NextVersion are the markers of the next page; empty at the end.
 	NextKey, NextVersion string
 }
@@ -49,9 +51,30 @@ func (b *Bucket) ListVersions(ctx context.Context, prefix, keyMarker, versionMar
 
 // List returns a page of the objects whose keys have a prefix. marker is NextKey of the page before.
 func (b *Bucket) List(ctx context.Context, prefix, marker string) (Page, error) {
-	q := url.Values{"list-type": {"2"}, "prefix": {prefix}}
-	if marker != "" {
-		q.Set("continuation-token", marker)
+	return b.ListBy(ctx, Query{Prefix: prefix, Marker: marker})
+}
+
+// Query asks for a page of a listing of objects.
+type Query struct {
+	Prefix, Delimiter string
+	After             string // only keys behind this one
+	Marker            string // NextKey of the page before
+	Max               int    // 0: as many as the store likes
+}
+
+// ListBy returns the page that a query asks for.
+func (b *Bucket) ListBy(ctx context.Context, by Query) (Page, error) {
+	q := url.Values{"list-type": {"2"}, "prefix": {by.Prefix}}
+	if by.Delimiter != "" {
+		q.Set("delimiter", by.Delimiter)
+	}
+	if by.Marker != "" {
+		q.Set("continuation-token", by.Marker)
+	} else if by.After != "" {
+		q.Set("start-after", by.After)
+	}
+	if by.Max > 0 {
+		q.Set("max-keys", strconv.Itoa(by.Max))
 	}
 	return b.list(ctx, q)
 }
@@ -61,8 +84,9 @@ func (b *Bucket) list(ctx context.Context, q url.Values) (page Page, err error) 
 	var doc struct {
 		EncodingType, NextKeyMarker, NextVersionIdMarker, NextContinuationToken string
 
-		IsTruncated bool
-		All         []Version `xml:",any"`
+		IsTruncated    bool
+		CommonPrefixes []struct{ Prefix string }
+		All            []Version `xml:",any"`
 	}
 	if err := b.get(ctx, q, &doc); err != nil {
 		return page, err
@@ -70,6 +94,12 @@ func (b *Bucket) list(ctx context.Context, q url.Values) (page Page, err error) 
 	unescape := url.QueryUnescape
 	if doc.EncodingType != "url" { // some stores do not know it
 		unescape = func(s string) (string, error) { return s, nil }
+	}
+	for _, p := range doc.CommonPrefixes {
+		if p.Prefix, err = unescape(p.Prefix); err != nil {
+			return page, err
+		}
+		page.Prefixes = append(page.Prefixes, p.Prefix)
 	}
 	for _, v := range doc.All {
 		if kind := v.XMLName.Local; kind != "Version" && kind != "Contents" && !v.Marker() {

@@ -248,8 +248,8 @@ func (b *Bucket) Uploads(ctx context.Context, key string) (ids []string, err err
 	return ids, err
 }
 
-// Complete makes an object of the parts of an upload.
-func (b *Bucket) Complete(ctx context.Context, key, upload string, parts []Part) error {
+// Complete makes an object of the parts of an upload. h may have a condition.
+func (b *Bucket) Complete(ctx context.Context, key, upload string, h http.Header, parts []Part) error {
 	type part struct {
 		PartNumber int
 		ETag       string
@@ -266,7 +266,7 @@ func (b *Bucket) Complete(ctx context.Context, key, upload string, parts []Part)
 		return err
 	}
 	return b.do(ctx, request{method: http.MethodPost, key: key, query: url.Values{"uploadId": {upload}},
-		body: bytes.NewReader(raw), size: int64(len(raw))}, late("POST", key))
+		header: h, body: bytes.NewReader(raw), size: int64(len(raw))}, late("POST", key))
 }
 
 // late reads an answer that may tell of a failure after its status.

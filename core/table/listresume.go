@@ -30,6 +30,9 @@ func AfterPrefix(prefix []byte) Resume { return Resume{afterPrefix, prefix} }
 // IsZero reports whether r is the beginning.
 func (r Resume) IsZero() bool { return r.kind == fromStart }
 
+// After returns the key, or the prefix, that r is behind.
+func (r Resume) After() (key []byte, prefix bool) { return r.key, r.kind == afterPrefix }
+
 // start returns the lowest sort key after r; ok is false if there is none.
 func (r Resume) start() (start []byte, ok bool) {
 	switch r.kind {

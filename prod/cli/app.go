@@ -40,8 +40,9 @@ type World struct {
 type app struct {
 	World
 	globals
-	ctx context.Context
-	dev bool // the command starts a --dev store, which the service of the machine does not concern
+	ctx     context.Context
+	fromDev bool // the node that starts was a --dev store
+	dev     bool // the command starts a --dev store, which the service of the machine does not concern
 }
 
 // usageError is a fault of the command line or the configuration.
@@ -212,6 +213,9 @@ func (a *app) print(v any, human func()) error {
 
 // Version is the version of the program, as the build knows it.
 func Version() string {
+	if version != "" {
+		return version
+	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return "unknown"
@@ -233,6 +237,9 @@ func Version() string {
 	}
 	return "devel"
 }
+
+// version names a build that git cannot name: go build -ldflags "-X granary/prod/cli.version=NAME".
+var version string
 
 type versionCmd struct{}
 

@@ -13,6 +13,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"granary/core/api/admin"
+	"granary/core/policy"
+	"granary/core/website"
 )
 
 type applyCmd struct {
@@ -27,9 +29,10 @@ type declaration struct {
 		CreateBuckets bool `toml:"create_buckets"`
 	} `toml:"keys"`
 	Buckets map[string]struct {
-		Owner string   `toml:"owner"`
-		Read  []string `toml:"read"`
-		Write []string `toml:"write"`
+		Owner string      `toml:"owner"`
+		Read  []string    `toml:"read"`
+		Write []string    `toml:"write"`
+		Site  *admin.Site `toml:"site"`
 	} `toml:"buckets"`
 }
 
@@ -159,8 +162,10 @@ func (p *applyPlan) buckets(d declaration, have []admin.Bucket) {
 			grant(key, admin.Grant{Write: true})
 		}
 		now := map[string]admin.Grant{}
+		found := admin.Bucket{Name: name}
 		if i := slices.IndexFunc(have, func(b admin.Bucket) bool { return b.Name == name }); i >= 0 {
-			for _, g := range have[i].Grants {
+			found = have[i]
+			for _, g := range found.Grants {
 				now[g.Key] = g
 			}
 		} else {
@@ -170,7 +175,34 @@ func (p *applyPlan) buckets(d declaration, have []admin.Bucket) {
 			}, "create the bucket %s, owned by %s", name, b.Owner)
 		}
 		p.grants(name, now, want)
+		if b.Site != nil {
+			p.site(found, *b.Site)
+		}
 	}
+}
+
+// site plans that a bucket is a web site. Everybody may read it then, unless a part of it is public already.
+func (p *applyPlan) site(b admin.Bucket, want admin.Site) {
+	want.Index = cmp.Or(want.Index, "index.html")
+	if err := (&website.Site{Index: want.Index, Error: want.Error}).Check(); err != nil {
+		p.fault("buckets.%s.site: %v", b.Name, err)
+	}
+	if b.Site == nil || *b.Site != want {
+		p.step(func() error { return p.a.ask("PUT", bucketPath(b.Name)+"/site", want, nil) },
+			"serve %s as a web site: index %s, error page %s", b.Name, want.Index, cmp.Or(want.Error, "none"))
+	}
+	if b.Public {
+		return
+	}
+	p.step(func() error {
+		everybody := policy.Folder(b.Name, "", "", policy.Reads)
+		open, err := policy.Load(b.Name, string(b.Policy)).With(b.Name, everybody)
+		if err != nil {
+			return err
+		}
+		in := admin.Policy{Policy: []byte(open.Document())}
+		return p.a.ask("PUT", bucketPath(b.Name)+"/policy", in, nil)
+	}, "let everybody read %s", b.Name)
 }
 
 // grants plans the changes between the grants in a bucket, by the ids of their keys.

@@ -28,3 +28,24 @@ func TestApply(t *testing.T) {
 		}
 	}
 }
+
+// TestApplySite: a declared site is served to everybody.
+func TestApplySite(t *testing.T) {
+	dir := t.TempDir()
+	b, _ := devStoreIn(t, dir, "blog")
+	fill(t, dir, map[string]string{"f": "[buckets.blog]\nowner = 'dev'\nsite = { error = '404.html' }\n"})
+	for _, c := range []struct{ args, want string }{
+		{"apply --yes -f f", "error page 404.html\nlet everybody read blog\n"},
+		{"apply -f f", "Nothing to change"},
+		{"bucket info blog --json", `"public": true`},
+	} {
+		code, text := run(t, dir, strings.Fields(c.args)...).exit()
+		if code != 0 || !strings.Contains(text, c.want) {
+			t.Errorf("granary %s: exit %d: %s; want %q", c.args, code, text, c.want)
+		}
+	}
+	doc, _, err := b.Setting(t.Context(), "website")
+	if err != nil || !strings.Contains(string(doc), "<Suffix>index.html") {
+		t.Errorf("%s, %v", doc, err)
+	}
+}

@@ -32,6 +32,7 @@ type grammar struct {
 		Quota       bucketQuotaCmd       `cmd:"" help:"Limit the size of a bucket, or its number of objects."`
 		Notify      bucketNotifyCmd      `cmd:"" help:"Tell a webhook of changes in a bucket."`
 		CopyTo      bucketCopyToCmd      `cmd:"" help:"Copy a bucket to another store, and show how it goes."`
+		ReadThrough bucketReadThroughCmd `cmd:"" help:"Show or end reads from the source of an import."`
 	} `cmd:"" help:"Buckets."`
 	Key struct {
 		List   keyListCmd   `cmd:"" help:"List access keys."`
@@ -76,6 +77,9 @@ type grammar struct {
 		StopCheck  nodeStopCheckCmd  `cmd:"" help:"Say whether a node, or a zone, may stop now."`
 		AcceptLoss nodeAcceptLossCmd `cmd:"" help:"Declare the data of a node lost for good."`
 	} `cmd:"" help:"Members of the cluster."`
+	Upgrade struct {
+		Finish upgradeFinishCmd `cmd:"" help:"Turn on new features once all nodes are upgraded, for good."`
+	} `cmd:"" help:"Upgrades of granary."`
 	Block struct {
 		Lost     blockLostCmd     `cmd:"" help:"List blocks that no reachable node has, and their objects."`
 		MarkLost blockMarkLostCmd `cmd:"" help:"Mark blocks as lost that no node has any more."`

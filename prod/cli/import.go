@@ -23,6 +23,9 @@ type importCmd struct {
 	Rate    string   `placeholder:"SIZE" help:"At most so many bytes per second, such as 20M."`
 	Latest  bool     `help:"Leave out old versions."`
 	Replace bool     `help:"Replace objects that were written here after they were written there."`
+
+	ReadThrough bool   `help:"Serve objects from the other store until they are here."`
+	GarageAdmin string `placeholder:"URL" help:"Copy keys and grants from Garage, by GARAGE_ADMIN_TOKEN."`
 }
 
 // Run imports buckets, and prints a receipt.
@@ -39,15 +42,25 @@ func (c importCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
+	to.NoReadThrough = true
 	moves, err := c.moves(a, to)
 	if err != nil {
 		return err
 	}
 	i := importer.New(to.Env, int64(rate))
-	i.Latest, i.Replace = c.Latest, c.Replace
+	i.Latest, i.Replace, i.Shared = c.Latest, c.Replace, c.ReadThrough
+	i.Prepared = func() error {
+		if err := c.garageKeys(a, moves); err != nil {
+			return err
+		}
+		return c.beginReadThrough(a, moves)
+	}
 	stop := a.watch(i.Progress)
 	receipts, err := i.Run(a.ctx, moves)
 	stop()
+	if errors.Is(err, importer.ErrVersions) {
+		return usageError{fmt.Errorf("%w: add --latest, or leave out --read-through", err)}
+	}
 	if err != nil && !s3client.Refused(err) {
 		return fmt.Errorf("%w\nThe same command goes on where this one has stopped", err)
 	} else if err != nil {
@@ -57,7 +70,7 @@ func (c importCmd) Run(a *app) error {
 	for _, r := range receipts {
 		different += r.Different
 	}
-	err = a.print(receipts, func() { a.receipts(receipts) })
+	err = errors.Join(a.print(receipts, func() { c.receipts(a, receipts) }), c.endReadThrough(a, receipts))
 	if err == nil && different > 0 {
 		err = fmt.Errorf("%s not as in the source", plural(int(different), "key"))
 	}
@@ -71,6 +84,9 @@ func (c importCmd) moves(a *app, to *s3client.Bucket) ([]importer.Move, error) {
 		return &importer.Bucket{Bucket: of}
 	}
 	if !strings.HasPrefix(c.Source, "http://") && !strings.HasPrefix(c.Source, "https://") {
+		if c.ReadThrough || c.GarageAdmin != "" {
+			return nil, usageError{errors.New("--read-through and --garage-admin need an S3 endpoint")}
+		}
 		if len(c.Buckets) != 1 {
 			return nil, usageError{fmt.Errorf("name the bucket that gets the files of %s", c.Source)}
 		}
@@ -89,6 +105,7 @@ func (c importCmd) moves(a *app, to *s3client.Bucket) ([]importer.Move, error) {
 	}
 	from, names := *to, c.Buckets
 	from.Endpoint, from.Key, from.Secret, from.Region = c.Source, c.Key, secret, c.Region
+	from.NoReadThrough = false
 	if len(names) == 0 {
 		names, err = from.Buckets(a.ctx)
 	}
@@ -101,7 +118,7 @@ func (c importCmd) moves(a *app, to *s3client.Bucket) ([]importer.Move, error) {
 }
 
 // receipts prints the comparison of both sides.
-func (a *app) receipts(all []importer.Receipt) {
+func (c importCmd) receipts(a *app, all []importer.Receipt) {
 	t := a.table("BUCKET", "OBJECTS", "SIZE", "EQUAL", "ONLY HERE")
 	for _, r := range all {
 		equal := "all, by checksums"
@@ -119,8 +136,11 @@ func (a *app) receipts(all []importer.Receipt) {
 			a.printf("%s/%s: %s\n", r.Bucket, d.Key, d.Why)
 		}
 	}
-	if len(all) > 0 {
-		a.printf("\nWho else may use a bucket is not copied: granary bucket allow\n")
+	if len(all) > 0 && c.GarageAdmin == "" {
+		a.printf("\nGrants are not copied. Each other key needs one:\n")
+		for _, r := range all {
+			a.printf("  granary bucket allow %s --key KEY --read --write\n", r.Bucket)
+		}
 	}
 }
 

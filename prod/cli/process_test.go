@@ -218,8 +218,8 @@ func TestDevServer(t *testing.T) {
 
 	for what, args := range map[string][]string{
 		"in use by process":                 {"server", "--dev", "--s3-listen", "127.0.0.1:0"},
-		"cannot become part of a cluster":   {"init", "--zone", "z"},
-		"it cannot become part of":          {"node", "invite"},
+		"this is a --dev store":             {"init", "--zone", "z"},
+		"stop it; then granary init":        {"node", "invite"},
 		"a --dev store: one node with a si": {"layout", "assign", "x"},
 	} {
 		if code, text := run(t, dir, args...).exit(); code != ExitFailed || !strings.Contains(text, what) {

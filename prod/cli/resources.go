@@ -109,6 +109,9 @@ func (a *app) bucket(b admin.Bucket) {
 		day(b.Created), b.Consistency)
 	a.usage(b.Usage, b.UsageError)
 	a.quota(b.Quota)
+	if s := b.ReadThrough; s != nil {
+		a.printf("import   missing objects are read from %s/%s\n", s.Endpoint, s.Bucket)
+	}
 	if b.CopyTo != nil {
 		a.printf("copied   to %s/%s, see granary bucket copy-to %s\n", b.CopyTo.Endpoint, b.CopyTo.Bucket,
 			b.Name)

@@ -111,7 +111,7 @@ func (a *app) start(loaded *config.Loaded, dev bool) (*daemon.Daemon, error) {
 	usual("k2v.listen", config.K2VPort, &c.K2V.Listen)
 	usual("web.listen", config.WebPort, &c.Web.Listen)
 	return daemon.Start(a.ctx, daemon.Options{Config: c, Dev: dev, Version: Version(), Log: a.Err,
-		Joined: func() error { return a.keep(loaded) }})
+		FromDev: a.fromDev, Joined: func() error { return a.keep(loaded) }})
 }
 
 // welcome prints how to use a --dev store.
@@ -152,10 +152,16 @@ func (c initCmd) Run(a *app) error {
 		return usageError{fmt.Errorf("--replicas %d: want at least 1; 3 survive the loss of a node",
 			c.Replicas)}
 	}
+	loaded, err := a.load(c.settings)
+	if err != nil {
+		return err
+	}
+	if daemon.IsDev(loaded.Config.Data.Folder) {
+		return c.fromDev(a, loaded)
+	}
 	params := admin.Params{Replicas: c.Replicas, MinZones: c.MinZones}
 	var from *admin.Backup
 	if c.From != "" {
-		var err error
 		if from, err = a.openBackup(c.From); err != nil {
 			return err
 		}
@@ -174,33 +180,38 @@ func (c initCmd) Run(a *app) error {
 		if !c.Gateway {
 			missing--
 		}
-		if missing < 1 {
-			return s, nil
-		}
-		a.printf("\n%s needed. Run one of these on each. Each token works once, within an "+
-			"hour:\n\n",
-			plural(missing, "more machine"))
-		for range missing {
-			var t admin.JoinToken
-			if err := server.call(a.ctx, "POST", "/v1/nodes", nil, &t); err != nil {
-				return s, err
-			}
-			a.printf("  granary join %s --zone ZONE\n", t.Token)
-		}
-		a.printf("\nMore tokens: granary node invite. They connect to %s", s.Node.PeersAddress)
-		if config.IsLoopback(s.Node.PeersAddress) {
-			a.printf(",\nwhich only programs on this machine can reach. To let in other machines: stop "+
-				"this node, write\nadvertise = \"HOST:%s\" with this machine's name under [peers] in its "+
-				"granary.toml, start it with\ngranary server, and issue new tokens with granary node invite",
-				config.PeersPort)
-		}
-		a.printf(".\n")
-		return s, nil
+		return s, a.invite(server, s, missing)
 	}
 	if from != nil {
 		found = a.thenLoad(from, found)
 	}
 	return a.member(c.settings, nil, found)
+}
+
+// invite prints a join command for each machine that is missing.
+func (a *app) invite(server *client, s admin.Status, missing int) error {
+	if missing < 1 {
+		return nil
+	}
+	a.printf("\n%s needed. Run one of these on each. Each token works once, within an "+
+		"hour:\n\n",
+		plural(missing, "more machine"))
+	for range missing {
+		var t admin.JoinToken
+		if err := server.call(a.ctx, "POST", "/v1/nodes", nil, &t); err != nil {
+			return err
+		}
+		a.printf("  granary join %s --zone ZONE\n", t.Token)
+	}
+	a.printf("\nMore tokens: granary node invite. They connect to %s", s.Node.PeersAddress)
+	if config.IsLoopback(s.Node.PeersAddress) {
+		a.printf(",\nwhich only programs on this machine can reach. To let in other machines: stop "+
+			"this node, write\nadvertise = \"HOST:%s\" with this machine's name under [peers] in its "+
+			"granary.toml, start it with\ngranary server, and issue new tokens with granary node invite",
+			config.PeersPort)
+	}
+	a.printf(".\n")
+	return nil
 }
 
 type joinCmd struct {
@@ -413,6 +424,13 @@ func (a *app) joined(s admin.Status) error {
 		a.printf("\n")
 		a.survival(s.Survival)
 		switch {
+		case s.Ready && a.fromDev:
+			a.printf("S3 is served at %s. The data has one copy until two more nodes have joined.\n",
+				s.S3.Endpoint)
+			return
+		case s.Ready && grows(s):
+			a.printf("S3 is served at %s. %s\n", s.S3.Endpoint, growth(s.Cluster))
+			return
 		case s.Ready && waits:
 			a.printf("S3 is served at %s. This node stores nothing yet. Next: granary layout plan shows "+
 				"what it would take over, and granary layout apply does it\n", s.S3.Endpoint)

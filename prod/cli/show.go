@@ -186,7 +186,7 @@ func (a *app) change(c *admin.LayoutChange) {
 }
 
 func (a *app) nodes(list []admin.Node) {
-	t := a.table("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "ADDRESS", "STATE", "RTT")
+	t := a.table("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "ADDRESS", "STATE", "RTT", "VERSION")
 	for _, n := range list {
 		capacity, state, rtt := approx(n.Capacity), "down", ""
 		if n.Capacity == 0 {
@@ -211,7 +211,7 @@ func (a *app) nodes(list []admin.Node) {
 		if n.RTTMillis > 0 {
 			rtt = fmt.Sprintf("%.1f ms", n.RTTMillis)
 		}
-		t.row(short(n.ID), n.Name, n.Zone, capacity, n.Partitions, n.Address, state, rtt)
+		t.row(short(n.ID), n.Name, n.Zone, capacity, n.Partitions, n.Address, state, rtt, n.Version)
 	}
 	t.end("no nodes: this node belongs to no cluster; see granary init and granary join")
 }

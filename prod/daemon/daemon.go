@@ -45,6 +45,8 @@ type Options struct {
 	Config config.Config
 	// Dev runs a store to try things out: one node, for this machine only, with a key and a bucket.
 	Dev bool
+	// FromDev turns the --dev store in the data folder into the first node of a cluster, for good.
+	FromDev bool
 	// Version is what status shows.
 	Version string
 	// Log is where log lines go. nil: standard error.
@@ -115,7 +117,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 
 func (d *Daemon) open(ctx context.Context) (err error) {
 	c, kind := d.opts.Config, kindNode
-	if d.opts.Dev {
+	if d.opts.Dev || d.opts.FromDev {
 		kind = kindDev
 	}
 	if d.folder, err = openFolder(c.Data.Folder, kind); err != nil {
@@ -148,6 +150,9 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	if err := d.openStores(); err != nil {
 		return err
 	}
+	if err := d.snapshotBeforeUpgrade(ctx); err != nil {
+		return err
+	}
 	sigV2, err := auth.ParseSigV2(c.S3.SignatureV2)
 	if err != nil {
 		return fmt.Errorf("s3.signature_v2: %w", err)
@@ -160,7 +165,7 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 		Room: d.room.check, GC: gc, RemoveDelay: min(10*time.Minute, gc.Every),
 		Audit: d.noted, Encrypted: d.folder.key != nil,
 		Rates:      fair.NewRates(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
-		BucketsMax: c.S3.BucketsMax, Outbound: outbound.New(),
+		BucketsMax: c.S3.BucketsMax, Outbound: outbound.New(), Program: d.program(),
 		RolledBack: func(err error) { d.failed <- err }})
 	if err != nil {
 		return err
@@ -168,6 +173,11 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	d.node = n
 	if err := d.openACME(); err != nil {
 		return err
+	}
+	if d.opts.FromDev {
+		if err := d.folder.writeFormat(kindNode); err != nil {
+			return err
+		}
 	}
 	d.node.Start()
 	d.startSnapshots()
@@ -200,9 +210,7 @@ func (d *Daemon) startSnapshots() {
 	if c.Metadata.Snapshots == 0 || c.Metadata.SnapshotEvery == 0 {
 		return
 	}
-	s := &snapshots{env: d.env, job: d.node.Jobs().New("metadata snapshot", "bytes"), kv: d.kv,
-		data: d.folder.path, every: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
-		reserve: int64(c.Data.Reserve), noSync: !c.Metadata.Fsync}
+	s := d.snapshots(d.node.Jobs())
 	s.job.StartEvery(rt.NewGroup(d.env, d.env.Background()), s.due, s.take)
 }
 

@@ -25,6 +25,12 @@ type Credentials struct {
 	Secret string `json:"secret"`
 }
 
+// IsDev reports whether a data folder holds a --dev store.
+func IsDev(data string) bool {
+	kind, err := readFormat(data)
+	return err == nil && kind == kindDev
+}
+
 // LoadDev reads the credentials of the --dev store in a data folder.
 //
 // Errors: fs.ErrNotExist if there is no such store.
@@ -71,6 +77,9 @@ func prepareDev(ctx context.Context, n *node.Node, c Credentials, capacity uint6
 		if _, err := n.Cluster().Apply(ctx); err != nil {
 			return fmt.Errorf("make a cluster of one node: %w", err)
 		}
+	}
+	if _, err := n.Cluster().FinishUpgrade(ctx); err != nil {
+		return err
 	}
 	id := bucket.KeyID(c.KeyID)
 	have, err := n.Buckets().Key(ctx, id)

@@ -35,6 +35,7 @@ const (
 // Names in a data folder.
 const (
 	formatName   = "FORMAT"
+	versionName  = "VERSION" // of the program that ran last
 	lockName     = "LOCK"
 	keyName      = "node.key"
 	metadataName = "metadata.db"
@@ -97,8 +98,7 @@ func takeFolder(path, kind string) (*folder, error) {
 		return nil, err
 	}
 	if have, err = readFormat(path); err == nil && have == "" { // again, under the lock
-		have, err = kind, writeDurable(filepath.Join(path, formatName),
-			formatHead+formatVersion+"kind "+kind+"\n")
+		have, err = kind, f.writeFormat(kind)
 	}
 	if err == nil {
 		err = checkKind(have, kind)
@@ -108,6 +108,10 @@ func takeFolder(path, kind string) (*folder, error) {
 		return nil, err
 	}
 	return f, nil
+}
+
+func (f *folder) writeFormat(kind string) error {
+	return writeDurable(f.file(formatName), formatHead+formatVersion+"kind "+kind+"\n")
 }
 
 // holdFolder locks an existing data folder of any kind, and changes nothing else.
@@ -140,8 +144,8 @@ func checkKind(have, want string) error {
 	case have == want:
 		return nil
 	case have == kindDev:
-		return fmt.Errorf("%w: it holds a --dev store, which cannot become part of a cluster; start it with"+
-			" granary server --dev, or choose another folder with --data", ErrKind)
+		return fmt.Errorf("%w: it holds a --dev store; start it with granary server --dev, make it the "+
+			"first node of a cluster with granary init, or choose another folder with --data", ErrKind)
 	}
 	return fmt.Errorf("%w: it belongs to a node of a cluster; start it without --dev, or choose another "+
 		"folder with --data",

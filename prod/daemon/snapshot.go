@@ -32,9 +32,12 @@ const (
 	snapshotTime   = "2006-01-02T15-04-05.000Z"
 	// replacedPrefix begins the name of a store that a restore replaced. The operator removes it.
 	replacedPrefix = "replaced-"
+	// upgradePrefix begins the name of a snapshot from before the first start of another version.
+	upgradePrefix = "upgrade-"
 )
 
-// Snapshots lists the copies in a data folder, oldest first, then the stores that restores replaced.
+// Snapshots lists the copies in a data folder, oldest first, then the stores that restores replaced, then
+// the copies from before upgrades.
 func Snapshots(data string) ([]Snapshot, error) {
 	entries, err := os.ReadDir(filepath.Join(data, snapshotsName))
 	if errors.Is(err, os.ErrNotExist) {
@@ -46,7 +49,8 @@ func Snapshots(data string) ([]Snapshot, error) {
 	var list []Snapshot
 	for _, e := range entries { // in the order of names
 		base, ok := strings.CutSuffix(e.Name(), snapshotSuffix)
-		at, err := time.Parse(snapshotTime, strings.TrimPrefix(base, replacedPrefix))
+		at, err := time.Parse(snapshotTime,
+			strings.TrimPrefix(strings.TrimPrefix(base, replacedPrefix), upgradePrefix))
 		if !ok || err != nil {
 			continue
 		}
@@ -59,8 +63,6 @@ func Snapshots(data string) ([]Snapshot, error) {
 	return list, nil
 }
 
-func (s Snapshot) replaced() bool { return strings.HasPrefix(s.Name, replacedPrefix) }
-
 // snapshots takes copies of the metadata store in the background.
 type snapshots struct {
 	env     rt.Env
@@ -69,6 +71,8 @@ type snapshots struct {
 	data    string // the data folder
 	every   time.Duration
 	keep    int
+	prefix  string        // of their names
+	pause   time.Duration // after each step
 	reserve int64
 	noSync  bool
 }
@@ -82,6 +86,14 @@ const (
 	snapshotPause = 50 * time.Millisecond
 )
 
+// snapshots returns the snapshots as they are configured.
+func (d *Daemon) snapshots(jobs *job.Registry) *snapshots {
+	c := d.opts.Config
+	return &snapshots{env: d.env, job: jobs.New("metadata snapshot", "bytes"), kv: d.kv,
+		data: d.folder.path, every: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
+		pause: snapshotPause, reserve: int64(c.Data.Reserve), noSync: !c.Metadata.Fsync}
+}
+
 // due returns the time until the next snapshot.
 func (s *snapshots) due() time.Duration {
 	soon := min(snapshotRetry, s.every)
@@ -92,10 +104,12 @@ func (s *snapshots) due() time.Duration {
 	return max(soon, s.every-time.Since(list[len(list)-1].Time))
 }
 
-// list returns the snapshots, without the stores that restores replaced.
+// list returns the snapshots that have the prefix.
 func (s *snapshots) list() ([]Snapshot, error) {
 	list, err := Snapshots(s.data)
-	return slices.DeleteFunc(list, Snapshot.replaced), err
+	return slices.DeleteFunc(list, func(one Snapshot) bool {
+		return one.Name != s.prefix+one.Time.Format(snapshotTime)
+	}), err
 }
 
 // take makes a snapshot, and removes the oldest ones beyond keep.
@@ -116,7 +130,7 @@ func (s *snapshots) take(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	name := time.Now().UTC().Format(snapshotTime) + snapshotSuffix
+	name := s.prefix + time.Now().UTC().Format(snapshotTime) + snapshotSuffix
 	if err := s.copy(ctx, filepath.Join(folder, name)); err != nil {
 		return err
 	}
@@ -193,7 +207,7 @@ func (p *paced) Write(b []byte) (int, error) {
 		err = p.file.Sync()
 	}
 	if err == nil {
-		err = p.env.Sleep(p.ctx, snapshotPause)
+		err = p.env.Sleep(p.ctx, p.pause)
 	}
 	return n, err
 }

@@ -107,6 +107,7 @@ func (i *Importer) compare(ctx context.Context, m *Move, p pair, r *Receipt) err
 		why = "not here"
 	case p.newer():
 		why = "written here since"
+		r.Newer++
 	default:
 		why = "changed in the source since"
 	}

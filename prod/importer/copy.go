@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 
 	"granary/core/job"
@@ -29,18 +30,38 @@ func (i *Importer) bring(ctx context.Context, m *Move, p pair) error {
 		again = true
 		missing, err := i.missing(ctx, m, p)
 		for n := 0; n < len(missing) && err == nil; n++ {
-			err = i.copy(ctx, m, &missing[n])
+			err = i.copy(ctx, m, &missing[n], i.condition(p))
 		}
 		return err
 	})
+	if changed(err) {
+		return nil // the comparison tells on which side
+	}
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
 	return i.failed(m, p.key, err)
 }
 
+// condition returns the headers by which a copy replaces only what was listed.
+func (i *Importer) condition(p pair) http.Header {
+	switch {
+	case !i.Shared:
+		return nil
+	case len(p.to) == 0:
+		return http.Header{"If-None-Match": {"*"}}
+	}
+	return http.Header{"If-Match": {`"` + p.to[0].ETag + `"`}}
+}
+
+// changed reports whether an error says that an object is not as it was listed.
+func changed(err error) bool {
+	var e *s3client.Error
+	return errors.As(err, &e) && e.Status == http.StatusPreconditionFailed
+}
+
 // copy copies a version, or a delete marker.
-func (i *Importer) copy(ctx context.Context, m *Move, v *s3client.Version) error {
+func (i *Importer) copy(ctx context.Context, m *Move, v *s3client.Version, condition http.Header) error {
 	if v.Marker() {
 		i.job.Add(perObject)
 		return m.To.Delete(ctx, v.Key, "")
@@ -50,8 +71,9 @@ func (i *Importer) copy(ctx context.Context, m *Move, v *s3client.Version) error
 		return err
 	}
 	if part > 0 {
-		return i.copyParts(ctx, m, v, h, part)
+		return i.copyParts(ctx, m, v, h, condition, part)
 	}
+	maps.Copy(h, condition)
 	err = m.From.Get(ctx, v, 0, v.Size, func(body io.Reader) error {
 		_, err := m.To.Put(ctx, v.Key, h, paced{ctx, i.job, body}, v.Size)
 		return err
@@ -66,7 +88,7 @@ func (i *Importer) copy(ctx context.Context, m *Move, v *s3client.Version) error
 var errParts = errors.New("the object has changed since its first parts were copied: all are copied again")
 
 // copyParts copies an object in parts of a size. It goes on in an unfinished upload.
-func (i *Importer) copyParts(ctx context.Context, m *Move, v *s3client.Version, h http.Header,
+func (i *Importer) copyParts(ctx context.Context, m *Move, v *s3client.Version, h, condition http.Header,
 	size int64) error {
 	upload, sent, err := resume(ctx, m, v, size)
 	if err == nil && upload == "" {
@@ -103,7 +125,10 @@ func (i *Importer) copyParts(ctx context.Context, m *Move, v *s3client.Version, 
 			return errors.Join(errParts, m.To.Abort(ctx, v.Key, upload))
 		}
 	}
-	return m.To.Complete(ctx, v.Key, upload, parts)
+	if err = m.To.Complete(ctx, v.Key, upload, condition, parts); changed(err) {
+		return m.To.Abort(ctx, v.Key, upload)
+	}
+	return err
 }
 
 // resume finds the unfinished upload of an earlier run, and its parts. Its first part is that of the object.

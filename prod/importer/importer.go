@@ -48,13 +48,19 @@ type Move struct {
 	job      *job.Job
 }
 
+// ErrVersions means that a source keeps versions, and the importer is Shared.
+var ErrVersions = errors.New("clients would read old versions while they are copied")
+
 // prepare creates a missing bucket, and has it keep versions if the source does.
-func (m *Move) prepare(ctx context.Context, latest bool) (err error) {
-	if !latest {
+func (i *Importer) prepare(ctx context.Context, m *Move) (err error) {
+	if !i.Latest {
 		m.versions, err = m.From.KeepsVersions(ctx)
 	}
 	if err != nil {
 		return err
+	}
+	if m.versions && i.Shared {
+		return fmt.Errorf("bucket %s: %w", m.To.Name, ErrVersions)
 	}
 	kept, err := m.To.Versioning(ctx)
 	if s3client.Absent(err) {
@@ -75,6 +81,8 @@ type Receipt struct {
 	// Different counts the keys that are not as in the source. Some are listed.
 	Different int64        `json:"different"`
 	Listed    []Difference `json:"listed,omitempty"`
+	// Newer counts those of them that were written on this side since.
+	Newer int64 `json:"newer,omitempty"`
 	// OnlyHere counts keys that the source does not have.
 	OnlyHere int64 `json:"only_here"`
 	// NoTags says that the source does not tell the tags of its objects.
@@ -91,6 +99,11 @@ type Difference struct {
 type Importer struct {
 	Latest  bool // leave out old versions
 	Replace bool // objects that are newer on this side, too
+	// Shared says that clients write to this side meanwhile. Each copy is a conditional write then, so that
+	// it replaces none of theirs. Old versions cannot be copied: clients would read them.
+	Shared bool
+	// Prepared, if not nil, runs when all buckets exist, before the first copy.
+	Prepared func() error
 
 	env   rt.Env
 	job   *job.Job
@@ -112,7 +125,12 @@ func New(env rt.Env, rate int64) *Importer {
 func (i *Importer) Run(ctx context.Context, moves []Move) ([]Receipt, error) {
 	for n := range moves {
 		moves[n].job = i.job
-		if err := moves[n].prepare(ctx, i.Latest); err != nil {
+		if err := i.prepare(ctx, &moves[n]); err != nil {
+			return nil, err
+		}
+	}
+	if i.Prepared != nil {
+		if err := i.Prepared(); err != nil {
 			return nil, err
 		}
 	}

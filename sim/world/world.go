@@ -58,20 +58,22 @@ func Default(seed uint64, t netsim.Topology) Options {
 
 // Machine is the host of a node: the state that survives a crash of the node.
 type Machine struct {
-	Name  string
-	Zone  string
-	ID    rt.NodeID
-	seed  rpc.Identity
-	kv    *memkv.Image
-	Disk  *disk.Image
-	Env   *sched.Env // environment of the current or last incarnation
-	Node  *node.Node // nil while the machine is down
-	boots int
-	wall  time.Duration
-	sync  error  // if not nil, the error of the next sync of the store
-	dark  bool   // the power is cut
-	again bool   // the node has ended by itself, and its supervisor will restart it
-	halt  func() // ends the node, if it is stopping
+	Name string
+	Zone string
+	ID   rt.NodeID
+	seed rpc.Identity
+	kv   *memkv.Image
+	Disk *disk.Image
+	Env  *sched.Env // environment of the current or last incarnation
+	Node *node.Node // nil while the machine is down
+	// Program is what the machine runs from its next start on.
+	Program membership.Program
+	boots   int
+	wall    time.Duration
+	sync    error  // if not nil, the error of the next sync of the store
+	dark    bool   // the power is cut
+	again   bool   // the node has ended by itself, and its supervisor will restart it
+	halt    func() // ends the node, if it is stopping
 }
 
 // Region is the region of the S3 endpoints of every world.
@@ -107,6 +109,7 @@ func New(o Options) (*World, error) {
 		binary.BigEndian.PutUint64(m.seed.Seed[:], o.Sched.Seed)
 		m.seed.Seed[31] = byte(i + 1)
 		m.ID = net.PeerOf(m.seed)
+		m.Program.Level = membership.LevelMax
 		m.Disk.Timing, m.Disk.NoSync = o.Disk, o.NoSync
 		w.Machines = append(w.Machines, m)
 	}
@@ -129,7 +132,7 @@ func (w *World) Boot(m *Machine) {
 	env.Go("boot", func() {
 		n, err := w.open(m, env)
 		switch {
-		case err != nil && (m.Disk.Dead || m.sync != nil):
+		case err != nil && (m.Disk.Dead || m.sync != nil || errors.Is(err, membership.ErrOldProgram)):
 			env.Warn("the node does not start", "error", err)
 			w.Kill(m)
 			return
@@ -166,8 +169,8 @@ func (w *World) open(m *Machine, env *sched.Env) (*node.Node, error) {
 	}
 	return node.Open(env.Background(), node.Config{Env: env, Transport: transport, KV: store, Disk: d,
 		Spool:    m.Disk.Spool,
-		Identity: m.seed,
-		Name:     m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg,
+		Identity: m.seed, Program: m.Program,
+		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg,
 		GC: w.opts.GC, RemoveDelay: w.opts.GC.Every, Outbound: w.Outside.Client(env),
 		RolledBack: func(error) { w.again(m, env) }})
 }

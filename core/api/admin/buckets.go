@@ -16,6 +16,7 @@ func bucketOf(b bucket.Bucket) Bucket {
 		Grants: []Grant{}, Consistency: b.Consistency.String(), CORS: CORS{b.CORS},
 		Policy: json.RawMessage(b.Policy.Document()), Public: b.Policy.Public(), Block: b.Block,
 		Lifecycle: b.Lifecycle, Quota: Quota{b.Quota.Bytes, b.Quota.Objects}}
+	out.ReadThrough, out.Site = sourceOf(b.Source), siteOf(b.Site)
 	if b.CopyTo != nil {
 		to := copyOf(b.CopyTo)
 		out.CopyTo = &to

@@ -7,6 +7,8 @@
 //	PUT    /v1/buckets/{name}/policy   sets its policy; POST …/explain says whether a request is allowed
 //	GET    /v1/buckets/{name}/lifecycle/preview  what its rules would delete now; ?from=NEXT goes on
 //	GET    /v1/buckets/{name}/copy     what is not at another store yet; PUT says which one, DELETE none
+//	PUT    /v1/buckets/{name}/read-through  names the source of an import; DELETE ends that
+//	PUT    /v1/buckets/{name}/site     makes it a web site
 //	GET    /v1/keys                    POST creates one; POST /v1/keys/import takes an existing one
 //	GET    /v1/keys/{id}               …/secret adds its secret; POST …/rotate replaces that; DELETE revokes
 //	GET    /v1/layout                  live and staged roles; GET …/history former versions
@@ -20,6 +22,7 @@
 //	GET    /v1/blocks/lost             blocks that are on no reachable node; ?after=HASH goes on
 //	POST   /v1/blocks/mark-lost        marks blocks lost that no member has
 //	GET    /v1/nodes                   POST issues a join token; DELETE /v1/nodes/{node} removes one
+//	POST   /v1/upgrade/finish          raises the feature level, once all nodes support it
 //	GET    /v1/tokens                  POST creates a token of this API; DELETE /v1/tokens/{name} revokes it
 //	POST   /v1/init  /v1/join          found a cluster, or become a member of one
 //	GET    /livez  /readyz  /metrics   for machines

@@ -44,6 +44,10 @@ var kinds = []struct {
 		"found one with granary init, or join one with granary join"},
 	{membership.ErrInCluster, http.StatusConflict, "in_cluster",
 		"start it with granary server; for another cluster use an empty data folder"},
+	{membership.ErrMixed, http.StatusConflict, "mixed_versions", "see granary status"},
+	{membership.ErrOldProgram, http.StatusConflict, "old_version", ""},
+	{membership.ErrUnfinished, http.StatusConflict, "upgrade_unfinished",
+		"upgrade all nodes, then granary upgrade finish"},
 	{membership.ErrFounder, http.StatusConflict, "founder", ""},
 	{membership.ErrAnswers, http.StatusConflict, "not_lost", ""},
 	{membership.ErrLost, http.StatusConflict, "lost", ""},
@@ -112,9 +116,7 @@ func badRequest(format string, args ...any) *Error {
 // errDev refuses requests that would make a cluster of a development store.
 func errDev() *Error {
 	return &Error{Status: http.StatusConflict, Code: "dev_store",
-		Message: "this is a --dev store: one node with a single copy of everything, and a key meant for " +
-			"trying things out;" +
-			" it cannot become part of a cluster",
-		Hint: "start a cluster in an empty data folder (granary init --data DIR --zone ZONE) and copy " +
-			"the objects over"}
+		Message: "this is a --dev store: one node with a single copy of everything, which no other can reach",
+		Hint: "stop it; then granary init --zone ZONE --advertise HOST makes it the first node of a " +
+			"cluster, with its data"}
 }

@@ -76,6 +76,7 @@ func (f *fakeCluster) History() []migration.PastVersion { return f.past }
 
 // fakeBuckets keeps buckets and keys in memory.
 type fakeBuckets struct {
+	Buckets // nil: the other methods are tested with real nodes
 	buckets []bucket.Bucket
 	keys    []bucket.Key
 	tokens  []bucket.Token
@@ -248,6 +249,7 @@ func (f *fakeBuckets) DeleteKey(ctx context.Context, id bucket.KeyID) error {
 
 // fakeCluster remembers what it was asked.
 type fakeCluster struct {
+	Cluster // nil: the other methods are tested with real nodes
 	status  membership.Status
 	err     error // of everything
 	params  layout.Params

@@ -20,6 +20,7 @@ import (
 	"granary/core/policy"
 	"granary/core/rt"
 	"granary/core/table"
+	"granary/core/website"
 )
 
 // Limits of one request.
@@ -54,6 +55,10 @@ type Cluster interface {
 	Sync(context.Context) error
 	// Adopt makes a version the live layout, if it follows from the live and staged one.
 	Adopt(context.Context, *layout.Version) error
+	// FinishUpgrade raises the feature level of the cluster to that of this program, and returns it.
+	FinishUpgrade(context.Context) (membership.FeatureLevel, error)
+	// Require refuses what needs a higher feature level than the cluster has.
+	Require(membership.FeatureLevel) error
 	// AcceptLoss marks a member lost for good, with all that only it held.
 	AcceptLoss(context.Context, rt.NodeID) error
 	// Remove removes a member for good.
@@ -83,6 +88,10 @@ type Buckets interface {
 	// SetNotification changes which webhook is told of a bucket's changes, and returns it.
 	SetNotification(ctx context.Context, b bucket.Bucket,
 		change func(now *bucket.Notification) *bucket.Notification) (*bucket.Notification, error)
+	// SetSource says from where a bucket reads the objects that it lacks; nil: from nowhere.
+	SetSource(context.Context, bucket.Bucket, *bucket.Source) error
+	// SetSite configures a bucket as a web site; nil: it is none.
+	SetSite(context.Context, bucket.Bucket, *website.Site) error
 	// SetKeyQuota replaces the quota of an access key, in bytes.
 	SetKeyQuota(context.Context, bucket.KeyID, int64) (bucket.Key, error)
 	// Change changes the grant of a key in a bucket.

@@ -58,6 +58,10 @@ func (h *Handler) status(r request, _ none) (Status, error) {
 	if len(c.ID) > 0 {
 		s.Cluster = &Cloud{ID: hex.EncodeToString(c.ID), Founder: c.Founder.String(),
 			Replicas: c.Params.Replicas, MinZones: c.Params.MinZones, Partitions: c.Params.Partitions}
+		s.Cluster.FeatureLevel = uint32(c.Level)
+		if c.Growth != nil {
+			s.Cluster.NodesMissing = &c.Growth.Missing
+		}
 		if c.Layout != nil { // what is staged does not count yet
 			live := c.Layout.Params
 			s.Cluster.Replicas, s.Cluster.MinZones = live.Replicas, live.MinZones
@@ -79,6 +83,7 @@ func (h *Handler) nodes(f Facts, c membership.Status) []Node {
 			Connecting: !n.Connected && !n.Removed && f.Uptime < ConnectTime,
 			RTTMillis:  float64(n.RTT) / float64(time.Millisecond), Removed: n.Removed, Lost: n.Lost,
 			Syncing: n.Partitions > 0 && n.Synced < c.Layout.Number, Encrypted: n.Member.Encrypted,
+			Version: versionOf(n),
 		})
 	}
 	return list
@@ -112,8 +117,9 @@ func warnings(f Facts, c membership.Status) []string {
 		return list
 	}
 	replicas := c.Layout.Params.Replicas
-	warn(replicas == 1, "one replica: an object is lost with the node that holds it; once three nodes have "+
-		"joined, granary layout params --replicas 3, then granary layout apply")
+	for _, text := range []string{oneCopyWarning(c), upgradeWarning(c)} {
+		warn(text != "", "%s", text)
+	}
 	encrypted := slices.ContainsFunc(c.Nodes,
 		func(n membership.NodeStatus) bool { return n.Member.Encrypted })
 	zones, starting := map[string]bool{}, len(connecting(f, c)) > 0
@@ -135,8 +141,9 @@ func warnings(f Facts, c membership.Status) []string {
 	warn(max(c.ClockOffset, -c.ClockOffset) > membership.ClockWarn, "the clock of this node is off by %v "+
 		"from its peers': set it, for example by NTP", c.ClockOffset.Round(time.Millisecond))
 	warn(replicas > 1 && len(zones) == 1, "all nodes are in one zone: losing it loses everything")
-	warn(len(c.Pending) > 0 || c.PendingParams, "layout changes are staged but not applied: see granary "+
-		"layout plan")
+	joined := c.Growth != nil && c.Growth.Missing < 2 // applying that would spread the one copy
+	warn(!joined && (len(c.Pending) > 0 || c.PendingParams), "layout changes are staged but not applied: "+
+		"see granary layout plan")
 	return list
 }
 

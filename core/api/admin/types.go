@@ -168,6 +168,10 @@ type Cloud struct {
 	Usable     uint64 `json:"usable_bytes"`   // replicas not counted
 	// Change is the progress of a migration; absent if there is none.
 	Change *LayoutChange `json:"layout_change,omitempty"`
+	// FeatureLevel says what nodes may store and send; granary upgrade finish raises it.
+	FeatureLevel uint32 `json:"feature_level,omitempty"`
+	// NodesMissing is how many nodes must join a store of one node until it makes three copies.
+	NodesMissing *int `json:"nodes_missing,omitempty"`
 }
 
 // LayoutChange is the progress of the migration from one layout to the next.
@@ -205,6 +209,8 @@ type Node struct {
 	Lost    bool `json:"lost,omitempty"`
 	// Disks is the state of its disks: full, failed, or both.
 	Disks string `json:"disks,omitempty"`
+	// Version is that of granary, when the node was heard last; absent if it is unknown.
+	Version string `json:"version,omitempty"`
 	// Encrypted says that it encrypts what it stores.
 	Encrypted bool `json:"encrypted,omitempty"`
 }
@@ -245,6 +251,10 @@ type Bucket struct {
 	Quota
 	// CopyTo is where it is copied to.
 	CopyTo *CopyTo `json:"copy_to,omitempty"`
+	// ReadThrough is the source of an import, from which missing objects are read.
+	ReadThrough *Source `json:"read_through,omitempty"`
+	// Site is absent if the bucket is no web site.
+	Site *Site `json:"site,omitempty"`
 	// Usage is absent in lists, and if UsageError says why it is not known.
 	Usage      *Usage `json:"usage,omitempty"`
 	UsageError string `json:"usage_error,omitempty"`

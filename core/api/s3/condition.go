@@ -133,6 +133,9 @@ func (c *call) writeCondition() error {
 		sum := sha256.Sum256([]byte(string(c.signer.ID) + "\x00" + id))
 		k.Request = sum[:16]
 	}
+	if err := c.checkImported(&c.bucket, c.key); err != nil {
+		return err
+	}
 	c.ctx = object.WithCondition(c.ctx, k)
 	if c.opID != opPutObject {
 		return nil

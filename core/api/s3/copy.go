@@ -76,6 +76,9 @@ func (c *call) copyFrom() (src object.CopySource, from bucket.Bucket, err error)
 	if err := c.expectOwner(from, "X-Amz-Source-Expected-Bucket-Owner"); err != nil {
 		return src, from, err
 	}
+	if err := c.checkImported(&from, s.key); err != nil {
+		return src, from, err
+	}
 	k := c.conditionsOf("X-Amz-Copy-Source-")
 	check := func(info object.Info) error {
 		if k.verdictOf(&info) != 0 {

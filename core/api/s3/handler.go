@@ -17,6 +17,7 @@ import (
 	"granary/core/bucket"
 	"granary/core/fair"
 	"granary/core/object"
+	"granary/core/outbound"
 	"granary/core/rt"
 	"granary/core/ssec"
 )
@@ -53,6 +54,8 @@ type Config struct {
 	Quotas Quotas
 	// Audit takes an entry for each request; nil: nobody does.
 	Audit audit.Sink
+	// Outbound reaches the sources of imports. It must be set if a bucket has one.
+	Outbound outbound.Client
 }
 
 // Handler is the S3 endpoint of one node.
@@ -76,6 +79,7 @@ type Handler struct {
 	bucketsMax int
 	quotas     Quotas
 	audit      audit.Sink
+	outbound   outbound.Client
 }
 
 // New returns a Handler. It panics if a required field is not set.
@@ -95,7 +99,7 @@ func New(c Config) *Handler {
 		free:      buffers{lock: c.Env.NewLock()},
 		unsigned:  fair.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
 		documents: c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas,
-		audit: c.Audit,
+		audit: c.Audit, outbound: c.Outbound,
 	}
 	if h.ready == nil {
 		h.ready = func() error { return nil }
@@ -233,6 +237,9 @@ func (c *call) run() error {
 		}},
 		func(ctx context.Context) error {
 			c.ctx = ctx
+			if from := c.sourceOf(&c.bucket); from != nil {
+				return c.readThrough(from)
+			}
 			return c.op.run(c)
 		})
 }

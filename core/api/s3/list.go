@@ -31,6 +31,9 @@ func (c *call) list(l *listing, root string, markers func(*doc, *object.Page)) e
 		if page, err = c.h.objects.List(c.ctx, c.bucket.ID, l.query); err != nil {
 			return err
 		}
+		if page, err = c.listThrough(page, l.query); err != nil {
+			return err
+		}
 	}
 	return c.document(func(d *doc) {
 		d.url = l.urls

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 
@@ -24,11 +25,13 @@ const (
 
 // storedHeaders returns the headers to store with an object: standard ones, then metadata by name. Repeated
 // values are joined with commas.
-func (c *call) storedHeaders() ([]object.Header, error) {
+func (c *call) storedHeaders() ([]object.Header, error) { return keptOf(c.fields) }
+
+func keptOf(fields http.Header) ([]object.Header, error) {
 	var out []object.Header
 	size := 0
 	for _, name := range keptHeaders {
-		value := strings.Join(c.fields[name], ",")
+		value := strings.Join(fields[name], ",")
 		if name == "Content-Encoding" && value != "" {
 			value = auth.StripChunked(value)
 		}
@@ -49,7 +52,7 @@ func (c *call) storedHeaders() ([]object.Header, error) {
 			with("MaxSizeAllowed", itoa(keptMax))
 	}
 	standard, meta := len(out), 0
-	for name, values := range c.fields { //det:ok sorted below
+	for name, values := range fields { //det:ok sorted below
 		if !strings.HasPrefix(name, metaPrefix) {
 			continue
 		}

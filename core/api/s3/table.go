@@ -115,6 +115,7 @@ var headerRules = []rule{
 		"an access key id: the owner of the source"},
 	{"x-granary-consistency", everyOp ^ opsOf(opListBuckets, opCreateBucket), used, nil, "",
 		"read-after-write, monotonic or eventual; else the bucket's level"},
+	{"x-granary-read-through", everyOp, used, nil, "", "off: answer without the source of an import"},
 	{"x-amz-request-payer", everyOp, harmless, nil, "", "nobody pays"},
 	{"x-amz-acl", opsKeep | opsOf(opCreateBucket, opPutBucketAcl, opPutObjectAcl), used, nil, "",
 		"private and bucket-owner-*; public-read and the like where the policy makes it so already"},

@@ -93,8 +93,8 @@ func (c *call) deleteObjects() error {
 			plain = append(plain, i)
 		}
 	}
-	c.deletePlain(&list, plain, done)
-	c.deleteMatching(&list, conditional, done)
+	c.deletePlain(&list, c.deletable(&list, plain, done), done)
+	c.deleteMatching(&list, c.deletable(&list, conditional, done), done)
 	return c.document(func(d *doc) { list.result(d, done) })
 }
 

@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"granary/bench/cluster"
+	"granary/bench/content"
+)
+
+// growStory makes a cluster of a --dev store.
+func growStory(ctx context.Context, s *scene) {
+	s.chapter("One machine becomes three: granary server --dev, granary init, granary join, granary join")
+	opts := cluster.Options{Binary: s.binary, Folder: filepath.Join(s.folder, "grow")}
+	var c stock
+	if !s.step("a --dev store starts", func() (err error) {
+		c.Cluster, _, err = cluster.Dev(ctx, opts)
+		return err
+	}) {
+		return
+	}
+	defer c.Close()
+	first := c.Nodes[0]
+	_ = s.step("it stores objects", func() error { return c.work(ctx) }) &&
+		s.step("granary init makes it the first node, and status asks for two more", func() error {
+			first.Zone = "zone1"
+			return errors.Join(first.Stop(ctx), first.Init(ctx, 3), says(ctx, first, "two more nodes"))
+		}) &&
+		s.step("one joins, serves the objects, and status asks for one more", func() error {
+			return errors.Join(c.Grow(ctx, opts), c.WaitReady(ctx), says(ctx, first, "one more node"),
+				c.work(ctx))
+		}) &&
+		s.step("another joins, and the cluster survives the loss of any site", func() error {
+			return errors.Join(c.Grow(ctx, opts), says(ctx, c.Nodes[1], "loss of: any site"))
+		}) &&
+		s.step("the first node is killed, and all objects are there", func() error {
+			return errors.Join(c.WaitReady(ctx), first.Kill(ctx), c.work(ctx))
+		})
+}
+
+// says waits until the status of a node has a text.
+func says(ctx context.Context, n *cluster.Node, text string) error {
+	return prints(ctx, n, text, "status")
+}
+
+// prints waits until a command succeeds, and prints a text.
+func prints(ctx context.Context, n *cluster.Node, text string, args ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	return cluster.Poll(ctx, 250*time.Millisecond, func() error {
+		out, err := n.Run(ctx, args...)
+		if err == nil && !strings.Contains(out, text) {
+			err = fmt.Errorf("%s does not say %q:\n%s", n.Name, text, out)
+		}
+		return err
+	})
+}
+
+// stock is a cluster with objects, each in a bucket that the same node has created.
+type stock struct {
+	*cluster.Cluster
+	objects []content.Content
+}
+
+// work creates a bucket with a small and a large object through each node that runs. Then it reads all
+// objects so far through each.
+func (c *stock) work(ctx context.Context) error {
+	clients, err := allClients(c.Cluster)
+	var up []*minio.Core
+	for i, client := range clients {
+		if c.Nodes[i].Up() {
+			up = append(up, client)
+		}
+	}
+	for _, client := range up {
+		id := uint64(len(c.objects))
+		bucket := fmt.Sprint("stock", id)
+		err = errors.Join(err, client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}))
+		for _, size := range []int64{100, 100_000} {
+			v := content.Content{ID: id, Size: size}
+			_, failed := client.PutObject(ctx, bucket, fmt.Sprint(size), v.Reader(), size, "", "",
+				minio.PutObjectOptions{})
+			err, c.objects = errors.Join(err, failed), append(c.objects, v)
+		}
+	}
+	for _, client := range up {
+		for i := 0; i < len(c.objects) && err == nil; i++ {
+			v := c.objects[i]
+			err = expect(ctx, client, fmt.Sprint("stock", v.ID), fmt.Sprint(v.Size), v)
+		}
+	}
+	return err
+}

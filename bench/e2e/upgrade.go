@@ -1,0 +1,123 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"granary/bench/cluster"
+)
+
+// upgradeStory upgrades a cluster from the program of the last commit to this one, node by node.
+func upgradeStory(ctx context.Context, s *scene) {
+	s.chapter("An upgrade: the program of the last commit beside this one")
+	var err error
+	if s.before == "" {
+		if s.before, err = lastCommit(ctx); err != nil {
+			s.skip("the upgrade", fmt.Sprintf("there is no history to build the last commit from (%v); in "+
+				"a shallow clone, run git fetch --deepen=1", err))
+			return
+		}
+	}
+	opts := cluster.Options{Folder: filepath.Join(s.folder, "upgrade")}
+	var c stock
+	if !s.step("commit "+s.before+" is built", func() error {
+		opts.Binary, err = buildCommit(ctx, s.before, filepath.Join(s.folder, "before"))
+		return err
+	}) || !s.step("it runs on three nodes", func() error {
+		c.Cluster, err = cluster.Three(ctx, opts)
+		return err
+	}) {
+		return
+	}
+	defer c.Close()
+	first := c.Nodes[0]
+	first.SetBinary(s.binary)
+	// A check looks at the format before it finds the folder in use.
+	if _, err := first.Run(ctx, "check"); err != nil && strings.Contains(err.Error(), "another format") {
+		s.skip("the upgrade", fmt.Sprintf("the data formats differ, so there is none from %s: %v",
+			s.before, err))
+		return
+	}
+	for _, step := range []struct {
+		name, binary string
+		node         int
+	}{
+		{"one node is upgraded", s.binary, 0}, {"it goes back", opts.Binary, 0},
+		{"it is upgraded again", s.binary, 0}, {"the second follows", s.binary, 1},
+		{"the third follows", s.binary, 2},
+	} {
+		if !s.step(step.name+", and no request fails", func() error {
+			return c.install(ctx, c.Nodes[step.node], step.binary)
+		}) {
+			return
+		}
+	}
+	s.step("each node took a snapshot before, and status has its version",
+		func() error { return upgraded(ctx, c.Cluster) })
+	s.step("granary upgrade finish; the old program starts only if the feature level stays",
+		func() error { return c.finish(ctx, opts.Binary) })
+}
+
+// install restarts a node with a program, as the docs say. Clients work before, meanwhile and after.
+func (c *stock) install(ctx context.Context, n *cluster.Node, binary string) error {
+	err := errors.Join(c.work(ctx), prints(ctx, n, "", "node", "stop-check"), n.Stop(ctx), c.work(ctx))
+	if err != nil {
+		return err
+	}
+	n.SetBinary(binary)
+	if _, err := n.Restart(ctx); err != nil {
+		return err
+	}
+	return errors.Join(c.WaitConnected(ctx), c.work(ctx))
+}
+
+// upgraded checks the snapshots of all nodes, and that the first one knows their versions.
+func upgraded(ctx context.Context, c *cluster.Cluster) error {
+	for _, n := range c.Nodes {
+		if out, err := n.Run(ctx, "restore"); err != nil || !strings.Contains(out, "upgrade-") {
+			return errors.Join(err, fmt.Errorf("the snapshots of %s: %s", n.Name, out))
+		}
+	}
+	var status struct {
+		Version string
+		Nodes   []struct{ Name, Version string }
+	}
+	err := runJSON(ctx, c.Nodes[0], &status, "status")
+	for _, n := range status.Nodes {
+		if n.Version != status.Version {
+			return fmt.Errorf("%s runs %q, want %q", n.Name, n.Version, status.Version)
+		}
+	}
+	return err
+}
+
+// finish finishes the upgrade, and tries the old program on another node.
+func (c *stock) finish(ctx context.Context, old string) error {
+	var level struct{ From, To int }
+	if err := runJSON(ctx, c.Nodes[0], &level, "upgrade", "finish"); err != nil {
+		return err
+	}
+	n := c.Nodes[1]
+	err := c.install(ctx, n, old)
+	if level.From == level.To {
+		return err
+	}
+	if n.Up() || !strings.Contains(n.LogTail(1), "version") {
+		return errors.Join(err, fmt.Errorf("feature level %d was not refused:\n%s", level.To, n.LogTail(5)))
+	}
+	n.SetBinary(c.Nodes[0].Binary())
+	_, err = n.Restart(ctx)
+	return errors.Join(err, c.work(ctx))
+}
+
+func runJSON(ctx context.Context, n *cluster.Node, out any, args ...string) error {
+	text, err := n.Run(ctx, append(args, "--json")...)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal([]byte(text), out)
+}

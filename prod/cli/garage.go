@@ -1,0 +1,82 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/prod/importer"
+	"granary/prod/outbound"
+)
+
+// garageKeys copies the access keys of Garage that may use the imported buckets, and their grants.
+func (c importCmd) garageKeys(a *app, moves []importer.Move) error {
+	if c.GarageAdmin == "" {
+		return nil
+	}
+	g := importer.Garage{HTTP: outbound.New(), URL: c.GarageAdmin, Token: a.getenv("GARAGE_ADMIN_TOKEN")}
+	if g.Token == "" {
+		return usageError{errors.New("--garage-admin: put a token of that API into GARAGE_ADMIN_TOKEN")}
+	}
+	keys, err := g.Keys(a.ctx)
+	if err != nil {
+		return err
+	}
+	own := slices.IndexFunc(keys, func(k importer.GarageKey) bool { return k.ID == c.Key })
+	if own < 0 {
+		return fmt.Errorf("the Garage at %s has no key %s: name the admin API of the source", g.URL, c.Key)
+	}
+	here := map[string][]string{}
+	for _, m := range moves {
+		id := keys[own].BucketID(m.From.(*importer.Bucket).Name)
+		here[id] = append(here[id], m.To.Name)
+	}
+	for _, k := range keys {
+		if err := a.garageKey(k, here); err != nil {
+			return fmt.Errorf("copy the key %s: %w", k.ID, err)
+		}
+	}
+	return nil
+}
+
+// garageKey copies one key. here has the names of the imported buckets, by their ids in Garage.
+func (a *app) garageKey(k importer.GarageKey, here map[string][]string) error {
+	say := func(format string, args ...any) {
+		fmt.Fprintf(a.Err, "key %s %q: %s\n", k.ID, k.Name, fmt.Sprintf(format, args...))
+	}
+	in := admin.NewKey{ID: k.ID, Secret: k.Secret, Name: k.Name, CreateBuckets: k.Permissions.CreateBucket}
+	if !k.Expiration.IsZero() {
+		if in.ValidSeconds = int64(time.Until(k.Expiration).Seconds()); in.ValidSeconds <= 0 {
+			say("left out, it has expired")
+			return nil
+		}
+	}
+	grants := slices.DeleteFunc(slices.Clone(k.Buckets), func(b importer.GarageGrant) bool {
+		return here[b.ID] == nil || !b.Permissions.Read && !b.Permissions.Write && !b.Permissions.Owner
+	})
+	if len(grants) == 0 {
+		say("left out, it may use none of these buckets")
+		return nil
+	}
+	if err := a.ask("POST", "/v1/keys/import", in, nil); err != nil {
+		return err
+	}
+	for _, b := range grants {
+		p := b.Permissions
+		grant := admin.Grant{Key: k.ID, Read: p.Read, Write: p.Write, Owner: p.Owner}
+		for _, name := range here[b.ID] {
+			if err := a.ask("POST", bucketPath(name)+"/allow", grant, nil); err != nil {
+				return err
+			}
+			say("may use %s: %s", name, permissions(grant))
+		}
+		for _, alias := range slices.Concat(b.GlobalAliases, b.LocalAliases) {
+			if !slices.Contains(here[b.ID], alias) {
+				say("its bucket %q is named %s here", alias, here[b.ID][0])
+			}
+		}
+	}
+	return nil
+}

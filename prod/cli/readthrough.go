@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"fmt"
+
+	"granary/core/api/admin"
+	"granary/prod/importer"
+)
+
+func readThroughPath(bucket string) string { return bucketPath(bucket) + "/read-through" }
+
+// beginReadThrough lets the buckets read from their sources.
+func (c importCmd) beginReadThrough(a *app, moves []importer.Move) error {
+	if !c.ReadThrough {
+		return nil
+	}
+	for _, m := range moves {
+		from := m.From.(*importer.Bucket)
+		if err := a.ask("PUT", readThroughPath(m.To.Name), admin.Source{Endpoint: from.Endpoint,
+			Bucket: from.Name, Region: from.Region, Key: from.Key, Secret: from.Secret}, nil); err != nil {
+			return fmt.Errorf("begin the read-through of %s: %w", m.To.Name, err)
+		}
+	}
+	fmt.Fprintln(a.Err, "read-through is on: programs may use this store now")
+	return nil
+}
+
+// endReadThrough ends that for the buckets that lack nothing.
+func (c importCmd) endReadThrough(a *app, receipts []importer.Receipt) error {
+	if !c.ReadThrough {
+		return nil
+	}
+	for _, r := range receipts {
+		if r.Different > r.Newer {
+			fmt.Fprintf(a.Err, "%s: read-through stays on: import again, or granary bucket read-through "+
+				"%[1]s --off\n", r.Bucket)
+			continue
+		}
+		if err := a.ask("DELETE", readThroughPath(r.Bucket), nil, nil); err != nil {
+			return fmt.Errorf("end the read-through of %s: %w", r.Bucket, err)
+		}
+		fmt.Fprintf(a.Err, "%s: all is here, read-through is off\n", r.Bucket)
+	}
+	return nil
+}
+
+type bucketReadThroughCmd struct {
+	Name string `arg:"" help:"The bucket."`
+	Off  bool   `help:"End it: objects that are not imported are missing then."`
+}
+
+// Run shows or ends the read-through of a bucket.
+func (c bucketReadThroughCmd) Run(a *app) error {
+	if c.Off {
+		if err := a.ask("DELETE", readThroughPath(c.Name), nil, nil); err != nil {
+			return err
+		}
+	}
+	var b admin.Bucket
+	if err := a.ask("GET", bucketPath(c.Name), nil, &b); err != nil {
+		return err
+	}
+	return a.print(b.ReadThrough, func() {
+		if s := b.ReadThrough; s != nil {
+			a.printf("%s reads missing objects from %s/%s\n", b.Name, s.Endpoint, s.Bucket)
+			return
+		}
+		a.printf("%s has no read-through\n", b.Name)
+	})
+}

@@ -1,0 +1,47 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"granary/core/s3client"
+)
+
+// TestImportReadThrough: an object is visible before its copy. What a client writes while the copy is under
+// way stays. The read-through ends with the import.
+func TestImportReadThrough(t *testing.T) {
+	here, ctx := t.TempDir(), t.Context()
+	from, _ := devStoreIn(t, t.TempDir(), "demo")
+	to, _ := devStoreIn(t, here, "demo")
+	put := func(b *s3client.Bucket, text string) {
+		t.Helper()
+		if _, err := b.Put(ctx, "k", nil, strings.NewReader(text), int64(len(text))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	sees := func(text string) {
+		t.Helper()
+		if _, size, err := to.Head(ctx, "k", ""); err != nil || size != int64(len(text)) {
+			t.Errorf("%d bytes, %v; want %q", size, err, text)
+		}
+	}
+	put(from, "old")
+	proxy, reached, free := holding(t, from.Endpoint, "bytes=0-")
+	p := runWith(t, here, from.Secret+"\n", "import", proxy, "--key", from.Key, "--read-through")
+	p.await("read-through is on")
+	<-reached
+	sees("old")
+	if _, text := run(t, here, "bucket", "read-through", "demo", "--json").exit(); !strings.Contains(text,
+		proxy) || strings.Contains(text, from.Secret) {
+		t.Errorf("want the source without its secret: %s", text)
+	}
+	put(to, "newer")
+	close(free)
+	if _, text := p.exit(); !strings.Contains(text, "demo/k: written here since") {
+		t.Error(text)
+	}
+	sees("newer")
+	if err := to.Delete(ctx, "k", ""); err != nil {
+		t.Errorf("after the import: %v", err)
+	}
+}

@@ -1,0 +1,38 @@
+package daemon
+
+import (
+	"testing"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// TestSnapshotBeforeUpgrade: the first start of another version takes a snapshot, the last two stay, and a
+// restore brings back the state before that version.
+func TestSnapshotBeforeUpgrade(t *testing.T) {
+	opts := options(t.TempDir())
+	var list []Snapshot
+	for _, c := range []struct {
+		version, bucket string
+		snapshots       int
+	}{{"1", "first", 0}, {"1", "again", 0}, {"2", "second", 1}, {"3", "third", 2}, {"4", "fourth", 2}} {
+		opts.Version = c.version
+		d := start(t, opts)
+		err := s3Client(t, d).MakeBucket(t.Context(), c.bucket, minio.MakeBucketOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.StopNow()
+		if list, err = Snapshots(opts.Config.Data.Folder); err != nil || len(list) != c.snapshots {
+			t.Fatalf("%+v: %v, %v", c, list, err)
+		}
+	}
+	if _, err := Restore(t.Context(), opts.Config, list[1].Name); err != nil {
+		t.Fatal(err)
+	}
+	client := s3Client(t, start(t, opts))
+	for name, want := range map[string]bool{"third": true, "fourth": false} {
+		if got, err := client.BucketExists(t.Context(), name); got != want || err != nil {
+			t.Errorf("bucket %s exists: %v, %v", name, got, err)
+		}
+	}
+}

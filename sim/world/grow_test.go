@@ -1,0 +1,128 @@
+package world
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/layout"
+	"granary/core/membership"
+	"granary/netsim"
+)
+
+// unformed returns machines in as many zones, which run a program and are in no cluster.
+func unformed(t *testing.T, seed uint64, machines int, p membership.Program) *World {
+	t.Helper()
+	w, err := New(Default(seed,
+		netsim.Regular("sites", machines, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(w.Close)
+	for _, m := range w.Machines {
+		m.Program = p
+	}
+	w.mustRun(t, time.Second)
+	return w
+}
+
+const filledObjects = 16
+
+// filled returns the client of a new bucket with some objects. The test fails if it sees anything wrong.
+func filled(t *testing.T, w *World) *moving {
+	t.Helper()
+	key, err := w.MakeBucket("photos")
+	m := &moving{client: &client{t: t, w: w, key: key}, text: map[int]string{}}
+	m.ok(err)
+	for i := range filledObjects {
+		m.put(i, 0)
+	}
+	t.Cleanup(func() {
+		for _, what := range m.wrong {
+			t.Error(what)
+		}
+	})
+	return m
+}
+
+func (m *moving) getAll() {
+	for i := range filledObjects {
+		m.get(i)
+	}
+}
+
+// warns reports whether the status of a machine has a warning with a text.
+func warns(t *testing.T, w *World, at int, text string) bool {
+	t.Helper()
+	var s admin.Status
+	operator(t, w, at, "GET", "/v1/status", "", &s)
+	return strings.Contains(strings.Join(s.Warnings, "\n"), text)
+}
+
+// grown lets a store of one node with objects take two more, the last one with a capacity.
+func grown(t *testing.T, seed, capacity uint64) (*World, *moving) {
+	t.Helper()
+	w := unformed(t, seed, 3, membership.Program{})
+	first, params := w.Machines[0], layout.DefaultParams()
+	params.Replicas = 1
+	w.within(t, func(ctx context.Context) error {
+		return w.Operate(ctx, first, func(ctx context.Context, c *membership.Cluster) error {
+			return c.Found(ctx, params, w.role(first))
+		})
+	})
+	w.mustRun(t, 5*time.Second)
+	m := filled(t, w)
+	for i, want := range []string{"two more nodes", "one more node"} {
+		if w.mustRun(t, 5*time.Second); !warns(t, w, i, want) {
+			t.Errorf("the status does not ask for %s", want)
+		}
+		role := w.role(w.Machines[i+1])
+		if i == 1 {
+			role.Capacity = capacity
+		}
+		via := w.Machines[i*int(seed%2)]
+		w.within(t, func(ctx context.Context) error { return w.join(ctx, w.Machines[i+1], via, role) })
+	}
+	return w, m
+}
+
+// A store of one node makes three copies when two more have joined, while a client works, and also if a node
+// crashes. Once the status does not warn any more, the first node may be lost.
+func TestOneNodeGrows(t *testing.T) {
+	for seed := range uint64(6) {
+		w, m := grown(t, seed, 1<<40)
+		if seed >= 3 {
+			m.ok(w.Sched.RunUntil(time.Minute, func() bool {
+				return w.Machines[0].Node.Cluster().LayoutNumber() > 1
+			}))
+			w.Crash(w.Machines[seed%3])
+			w.mustRun(t, time.Second)
+			w.Start(w.Machines[seed%3])
+			w.mustRun(t, 10*time.Second)
+		}
+		for n := 0; warns(t, w, 1, "one copy"); n++ {
+			m.at = n % 2
+			m.put(n%4, n+1)
+			m.get(n % filledObjects)
+			if w.mustRun(t, 50*time.Millisecond); n > 1000 {
+				t.Fatalf("seed %d: still one copy: %s", seed, w.Progress())
+			}
+		}
+		w.Crash(w.Machines[0])
+		w.mustRun(t, 5*time.Second)
+		m.at = 2
+		m.put(1, 9999)
+		m.getAll()
+	}
+}
+
+func TestNoGrowthWithoutRoom(t *testing.T) {
+	w, m := grown(t, 1, padding)
+	if w.mustRun(t, time.Minute); !warns(t, w, 0, "if they have room") {
+		t.Errorf("a node got more than its capacity: %s", w.Progress())
+	}
+	m.ok(w.stage(w.Machines[0], w.Machines[2], 1<<30))
+	w.mustSettle(t, 1)
+}

@@ -1,0 +1,125 @@
+package world
+
+import (
+	"context"
+	"encoding/xml"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	"granary/core/bucket"
+)
+
+// importing returns clients of the bucket photos, and of the bucket there, which is its source.
+func importing(t *testing.T) (here, there *client, e *elsewhere) {
+	t.Helper()
+	w, here := newBucket(t, 1)
+	key, err := w.MakeBucket("there")
+	here.ok(err)
+	e = &elsewhere{w: w, fails: func(*http.Request) (int, bool) { return 0, false }}
+	w.Outside["old.example.org"] = e
+	here.ok(w.OnBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		return s.SetSource(ctx, b, &bucket.Source{Endpoint: "http://old.example.org", Bucket: "there",
+			Region: Region, Key: string(key.ID), Secret: key.Secret})
+	}))
+	return here, &client{t: t, w: w, key: key}, e
+}
+
+func TestReadThrough(t *testing.T) {
+	here, there, e := importing(t)
+	there.do("PUT", "/there/a", []byte("abcdef"), "Content-Type", "text/x", "X-Amz-Meta-Color", "red")
+	there.do("PUT", "/there/secret", []byte("s"), "X-Amz-Tagging", "kind=secret")
+	const deny = `{"Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":
+		"arn:aws:s3:::photos/*","Condition":{"StringEquals":{"s3:ExistingObjectTag/kind":"secret"}}}]}`
+	const both = `<Delete><Object><Key>a</Key></Object><Object><Key>b</Key></Object></Delete>`
+	for _, c := range []struct {
+		request, body string // method, target and headers
+		status        int
+		has           string
+	}{
+		{"GET /photos/a", "", 200, "abcdef"},
+		{"HEAD /photos/a", "", 200, "x-amz-meta-color:[red]"},
+		{"GET /photos/a Range bytes=-2", "", 206, "] ef"},
+		{"GET /photos/a If-Match other", "", 412, ""},
+		{"GET /photos/a X-Granary-Read-Through off", "", 404, ""},
+		{"GET /photos/b", "", 404, "NoSuchKey"},
+		{"GET /photos/a?tagging", "", 503, "not imported"},
+		{"PUT /photos/a If-None-Match *", "x", 503, "not imported"},
+		{"PUT /photos/b X-Amz-Copy-Source photos/a", "", 503, "not imported"},
+		{"PUT /photos/b If-None-Match *", "x", 200, ""},
+		{"PUT /photos/a", "newer", 200, ""},
+		{"DELETE /photos/a", "", 409, "after the import"},
+		{"POST /photos?delete", both, 200, "InvalidBucketState"},
+		{"GET /photos/a", "", 200, "newer"},
+		{"GET /photos/b", "", 404, ""},
+		{"GET /photos/secret", "", 200, ""},
+		{"PUT /photos?policy", deny, 204, ""},
+		{"GET /photos/secret", "", 403, ""},
+	} {
+		words := strings.Fields(c.request)
+		got := here.do(words[0], words[1], []byte(c.body), words[2:]...)
+		text := fmt.Sprint(got.Header(), got.Body)
+		if got.Code != c.status || !strings.Contains(text, c.has) {
+			t.Errorf("%s: %d %s, want %d %s", c.request, got.Code, text, c.status, c.has)
+		}
+	}
+	there.sees("/there/a", []byte("abcdef"))
+	e.fails = func(*http.Request) (int, bool) { return 403, false }
+	here.expect(200, "GET", "/photos/a", nil)
+	here.expect(503, "GET", "/photos/b", nil)
+	here.expect(503, "GET", "/photos", nil)
+	here.expect(503, "DELETE", "/photos/a", nil)
+}
+
+// A listing with read-through equals that of a bucket which has all objects, whatever the size of its pages.
+func TestListThrough(t *testing.T) {
+	here, there, _ := importing(t)
+	here.expect(200, "PUT", "/all", nil)
+	random := here.w.Sched.Rand("keys")
+	for _, side := range []struct {
+		*client
+		path string
+	}{{there, "/there/"}, {here, "/photos/"}} {
+		for range 25 {
+			key := string("abc"[random.IntN(3)])
+			for range random.IntN(4) {
+				key += string("ab/-"[random.IntN(4)])
+			}
+			side.expect(200, "PUT", side.path+key, []byte(side.path))
+			here.expect(200, "PUT", "/all/"+key, []byte(side.path))
+		}
+	}
+	for _, query := range []string{"prefix=", "delimiter=/", "prefix=a&delimiter=b", "start-after=b"} {
+		want := here.listAll("/all?list-type=2&" + query)
+		for _, most := range []int{1, 3, 1000} {
+			got := here.listAll(fmt.Sprintf("/photos?list-type=2&%s&max-keys=%d", query, most))
+			if !slices.Equal(got, want) || len(got) == 0 {
+				t.Errorf("%s, pages of %d:\n%q, want\n%q", query, most, got, want)
+			}
+		}
+	}
+}
+
+// listAll returns the keys with their sizes, and the common prefixes, of all pages of a listing.
+func (c *client) listAll(target string) (all []string) {
+	for next := ""; ; {
+		var page struct {
+			Contents              []struct{ Key, Size string }
+			Prefixes              []string `xml:"CommonPrefixes>Prefix"`
+			NextContinuationToken string
+		}
+		c.ok(xml.Unmarshal(c.expect(200, "GET", target+next, nil).Body.Bytes(), &page))
+		names := page.Prefixes
+		for _, o := range page.Contents {
+			names = append(names, o.Key+" "+o.Size)
+		}
+		slices.Sort(names)
+		if all = append(all, names...); page.NextContinuationToken == "" {
+			return all
+		}
+		next = "&continuation-token=" + url.QueryEscape(page.NextContinuationToken)
+	}
+}

@@ -1,0 +1,100 @@
+package world
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/membership"
+)
+
+var (
+	oldProgram = membership.Program{Version: "old"}
+	newProgram = membership.Program{Version: "new", Level: membership.LevelMax}
+)
+
+// install restarts a machine with a program, while the client works through another one.
+func (m *moving) install(i int, p membership.Program) {
+	w, machine := m.w, m.w.Machines[i]
+	w.Kill(machine)
+	w.mustRun(m.t, time.Second)
+	m.at = (i + 1) % len(w.Machines)
+	m.put(0, int(w.Sched.Now()))
+	machine.Program = p
+	w.Start(machine)
+	w.mustRun(m.t, 10*time.Second)
+	m.getAll()
+}
+
+// Nodes are upgraded in a random order, and one goes back for a while. No request fails. The feature level
+// rises only when all run the new program and answer. After that the old one neither starts nor joins.
+func TestUpgrade(t *testing.T) {
+	for seed := range uint64(3) {
+		w := unformed(t, seed, 4, oldProgram)
+		if err := w.Form(); err != nil {
+			t.Fatal(err)
+		}
+		m, order := filled(t, w), w.Sched.Rand("upgrade").Perm(len(w.Machines))
+		first, last := order[0], w.Machines[order[3]]
+		says := func(at int, request, want string) {
+			t.Helper()
+			method, path, _ := strings.Cut(request, " ")
+			if _, text := operator(t, w, at, method, path, "", nil); !strings.Contains(text, want) {
+				t.Fatalf("seed %d: %s: %s, want %s", seed, request, text, want)
+			}
+		}
+		const finish, feature = "POST /v1/upgrade/finish", "DELETE /v1/buckets/photos/read-through"
+		for _, i := range order[:3] {
+			m.install(i, newProgram)
+			says(first, "GET /v1/status", "different versions")
+			says(first, finish, last.Name)
+			knowsVersions(t, w)
+		}
+		m.install(order[3], newProgram)
+		says(first, "GET /v1/status", "the upgrade is not finished")
+		m.install(order[3], oldProgram)
+		says(first, finish, "older: "+last.Name)
+		m.install(order[3], newProgram)
+		w.Crash(last)
+		says(first, finish, "no answer: "+last.Name)
+		says(first, feature, "upgrade_unfinished")
+		m.install(order[3], newProgram)
+		says(first, finish, `"from":0`)
+		for i := range w.Machines {
+			if says(i, feature, "{}"); warns(t, w, i, "upgrade") {
+				t.Errorf("seed %d: node %d still warns", seed, i)
+			}
+		}
+		if m.install(order[3], oldProgram); !last.Down() {
+			t.Fatalf("seed %d: the old program starts", seed)
+		}
+		w.LoseStore(last)
+		m.install(order[3], oldProgram)
+		if err := w.Do(time.Minute, func(ctx context.Context) error {
+			return w.join(ctx, last, w.Machines[first], w.role(last))
+		}); !errors.Is(err, membership.ErrOldProgram) {
+			t.Errorf("seed %d: the old program joins: %v", seed, err)
+		}
+	}
+}
+
+// knowsVersions checks that each node shows the versions of all.
+func knowsVersions(t *testing.T, w *World) {
+	t.Helper()
+	want := map[string]string{}
+	for _, m := range w.Machines {
+		want[m.Name] = m.Program.Version
+	}
+	for at := range w.Machines {
+		var nodes []admin.Node
+		operator(t, w, at, "GET", "/v1/nodes", "", &nodes)
+		for _, n := range nodes {
+			if n.Version != want[n.Name] {
+				t.Errorf("node %d says that %s runs %q, want %q", at, n.Name, n.Version, want[n.Name])
+			}
+		}
+	}
+}
