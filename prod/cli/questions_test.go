@@ -87,7 +87,10 @@ func (s *troubled) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // incidental is what changes with every change of the protocols or formats.
 var incidental = regexp.MustCompile(`\d\d:\d\d|\d+\.\d ms|up \d\w+|cluster  \w+|(?m:^storage .*)|` +
-	`\S+ KB +|\w+ limits it`)
+	`\S+ KB|node \w+ limits it`)
+
+// padding fills columns, whose widths depend on what is incidental.
+var padding = regexp.MustCompile(`(\S)  +`)
 
 // do runs a command of a story: one of granary, or what happens to a machine.
 func (s *troubled) do(words []string) string {
@@ -98,7 +101,8 @@ func (s *troubled) do(words []string) string {
 		if code != 0 {
 			fmt.Fprintf(&out, "-- exit %d\n", code)
 		}
-		return strings.ReplaceAll(incidental.ReplaceAllString(out.String(), "…"), "\n\n", "\n.\n")
+		text := padding.ReplaceAllString(incidental.ReplaceAllString(out.String(), "…"), "$1  ")
+		return strings.ReplaceAll(text, "\n\n", "\n.\n")
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
