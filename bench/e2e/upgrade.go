@@ -51,7 +51,11 @@ func upgradeStory(ctx context.Context, s *scene) {
 		{"the third follows", s.binary, 2},
 	} {
 		if !s.step(step.name+", and no request fails", func() error {
-			return c.install(ctx, c.Nodes[step.node], step.binary)
+			err := c.install(ctx, c.Nodes[step.node], step.binary)
+			if err == nil && step.node == 1 {
+				err = says(ctx, first, "different versions")
+			}
+			return err
 		}) {
 			return
 		}

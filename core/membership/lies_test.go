@@ -370,7 +370,8 @@ func TestInventedMembers(t *testing.T) {
 	}
 	to := w.honest[0]
 	w.must(w.liar, func(ctx context.Context, c *Cluster) error {
-		_, err := methodGossip.Call(ctx, c.endpoint, to.env.Self(), &gossipRequest{Digest: blake3.Sum256(raw), Doc: raw})
+		_, err := methodGossip.Call(ctx, c.endpoint, to.env.Self(),
+			&gossipRequest{Digest: blake3.Sum256(raw), Doc: raw})
 		return err
 	})
 	if n := len(to.c.document().members()) - len(w.machines); n == 0 || n > tokensMax {

@@ -32,7 +32,7 @@ type grammar struct {
 		Quota       bucketQuotaCmd       `cmd:"" help:"Limit the size of a bucket, or its number of objects."`
 		Notify      bucketNotifyCmd      `cmd:"" help:"Tell a webhook of changes in a bucket."`
 		CopyTo      bucketCopyToCmd      `cmd:"" help:"Copy a bucket to another store, and show how it goes."`
-		ReadThrough bucketReadThroughCmd `cmd:"" help:"Show or end reads from the source of an import."`
+		Source      bucketSourceCmd      `cmd:"" help:"Show or end reads from the source of an import."`
 	} `cmd:"" help:"Buckets."`
 	Key struct {
 		List   keyListCmd   `cmd:"" help:"List access keys."`

@@ -32,7 +32,7 @@ func (c importCmd) endReadThrough(a *app, receipts []importer.Receipt) error {
 	}
 	for _, r := range receipts {
 		if r.Different > r.Newer {
-			fmt.Fprintf(a.Err, "%s: read-through stays on: import again, or granary bucket read-through "+
+			fmt.Fprintf(a.Err, "%s: read-through stays on: import again, or granary bucket source "+
 				"%[1]s --off\n", r.Bucket)
 			continue
 		}
@@ -44,13 +44,13 @@ func (c importCmd) endReadThrough(a *app, receipts []importer.Receipt) error {
 	return nil
 }
 
-type bucketReadThroughCmd struct {
+type bucketSourceCmd struct {
 	Name string `arg:"" help:"The bucket."`
 	Off  bool   `help:"End it: objects that are not imported are missing then."`
 }
 
 // Run shows or ends the read-through of a bucket.
-func (c bucketReadThroughCmd) Run(a *app) error {
+func (c bucketSourceCmd) Run(a *app) error {
 	if c.Off {
 		if err := a.ask("DELETE", readThroughPath(c.Name), nil, nil); err != nil {
 			return err

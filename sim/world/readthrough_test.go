@@ -2,6 +2,8 @@ package world
 
 import (
 	"context"
+	"crypto/md5"
+	"encoding/base64"
 	"encoding/xml"
 	"fmt"
 	"net/http"
@@ -35,6 +37,7 @@ func TestReadThrough(t *testing.T) {
 	const deny = `{"Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":
 		"arn:aws:s3:::photos/*","Condition":{"StringEquals":{"s3:ExistingObjectTag/kind":"secret"}}}]}`
 	const both = `<Delete><Object><Key>a</Key></Object><Object><Key>b</Key></Object></Delete>`
+	sum := md5.Sum([]byte(both))
 	for _, c := range []struct {
 		request, body string // method, target and headers
 		status        int
@@ -52,7 +55,8 @@ func TestReadThrough(t *testing.T) {
 		{"PUT /photos/b If-None-Match *", "x", 200, ""},
 		{"PUT /photos/a", "newer", 200, ""},
 		{"DELETE /photos/a", "", 409, "after the import"},
-		{"POST /photos?delete", both, 200, "InvalidBucketState"},
+		{"POST /photos?delete Content-Md5 " + base64.StdEncoding.EncodeToString(sum[:]), both, 200,
+			"InvalidBucketState"},
 		{"GET /photos/a", "", 200, "newer"},
 		{"GET /photos/b", "", 404, ""},
 		{"GET /photos/secret", "", 200, ""},

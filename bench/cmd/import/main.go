@@ -1,9 +1,12 @@
-// Command import moves many small objects from Garage to granary, and kills granary import twice on the way.
-// After each kill it checks the read-through. At the end it reads every object with a key that came from
-// Garage, which is stopped by then. It exits with 1 if anything differs.
+// Command import moves many small objects from another store to granary, and kills granary import twice on
+// the way. After each kill it checks the read-through. At the end it stops the source, and reads every
+// object. It exits with 1 if anything differs.
+//
+// The source is another granary, or with -garage a real Garage. Then the key that reads comes from there.
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,16 +33,17 @@ var reader = cluster.Key{ID: "GK" + strings.Repeat("1", 24), Secret: strings.Rep
 // move is one run.
 type move struct {
 	objects int
-	from    *cluster.GarageCluster
+	garage  *cluster.GarageCluster // nil: the source is a granary
+	from    *cluster.Cluster
 	to      *cluster.Cluster
 	there   *minio.Core
-	here    *minio.Core // with the key of the reader
+	here    *minio.Core
 }
 
 func main() {
 	var m move
 	granary := flag.String("granary", "bin/granary", "path of the binary")
-	garage := flag.String("garage", "garage", "path of Garage 2")
+	garage := flag.String("garage", "", "path of Garage 2, as the source")
 	flag.IntVar(&m.objects, "objects", 100_000, "how many objects, at least 3000")
 	flag.Parse()
 	if err := m.run(*granary, *garage); err != nil {
@@ -52,6 +56,9 @@ func (m *move) run(granary, garage string) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	for _, path := range []*string{&granary, &garage} {
+		if *path == "" {
+			continue
+		}
 		if *path, err = exec.LookPath(*path); err == nil {
 			*path, err = filepath.Abs(*path)
 		}
@@ -64,7 +71,13 @@ func (m *move) run(granary, garage string) (err error) {
 		return err
 	}
 	defer os.RemoveAll(folder)
-	if m.from, err = cluster.Garage(ctx, cluster.Options{Binary: garage, Folder: folder}, 1); err != nil {
+	source := cluster.Options{Binary: cmp.Or(garage, granary), Folder: filepath.Join(folder, "source")}
+	if garage == "" {
+		m.from, _, err = cluster.Dev(ctx, source)
+	} else if m.garage, err = cluster.Garage(ctx, source, 1); err == nil {
+		m.from = &m.garage.Cluster
+	}
+	if err != nil {
 		return err
 	}
 	defer m.from.Close()
@@ -75,7 +88,10 @@ func (m *move) run(granary, garage string) (err error) {
 	if m.there, err = m.from.Client(0); err != nil {
 		return err
 	}
-	if m.here, err = (&cluster.Cluster{Nodes: m.to.Nodes, Key: reader}).Client(0); err != nil {
+	if m.garage != nil {
+		m.to.Key = reader
+	}
+	if m.here, err = m.to.Client(0); err != nil {
 		return err
 	}
 	return m.steps(ctx)
@@ -86,16 +102,16 @@ func (m *move) steps(ctx context.Context) error {
 		name string
 		do   func() error
 	}{
-		{fmt.Sprint("Garage has ", m.objects, " objects"), func() error { return m.fill(ctx) }},
+		{fmt.Sprint("the source has ", m.objects, " objects"), func() error { return m.fill(ctx) }},
 		{"the import is killed", func() error { return m.killAt(ctx, m.objects/3) }},
 		{"read-through shows all objects", func() error { return m.readThrough(ctx) }},
 		{"the import is killed again", func() error { return m.killAt(ctx, m.objects*2/3) }},
 		{"read-through shows all objects", func() error { return m.readThrough(ctx) }},
 		{"the import ends", func() error { return m.command(ctx).Run() }},
-		{"without Garage, each object has its SHA-256, type and metadata", func() error {
+		{"without the source, each object has its SHA-256, type and metadata", func() error {
 			return errors.Join(m.from.Close(), m.each(ctx, m.check))
 		}},
-		{"the key from Garage may list, and not write", func() error { return m.readsOnly(ctx) }},
+		{"all are listed", func() error { return m.listed(ctx) }},
 	} {
 		began := time.Now()
 		if err := step.do(); err != nil {
@@ -110,8 +126,11 @@ func (m *move) steps(ctx context.Context) error {
 func (m *move) command(ctx context.Context) *exec.Cmd {
 	n := m.to.Nodes[0]
 	cmd := exec.CommandContext(ctx, n.Binary(), "import", "http://"+m.from.Nodes[0].S3, "--key",
-		m.from.Key.ID, "--garage-admin", m.from.Admin, "--read-through")
-	cmd.Env = append(n.Env(), "GARAGE_ADMIN_TOKEN="+m.from.Token)
+		m.from.Key.ID, "--read-through", bucket)
+	if cmd.Env = n.Env(); m.garage != nil {
+		cmd.Args = append(cmd.Args, "--garage-admin", m.garage.Admin)
+		cmd.Env = append(cmd.Env, "GARAGE_ADMIN_TOKEN="+m.garage.Token)
+	}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(m.from.Key.Secret+"\n"), os.Stdout, os.Stderr
 	return cmd
 }

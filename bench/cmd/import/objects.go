@@ -43,8 +43,19 @@ func (m *move) each(ctx context.Context, f func(context.Context, int) error) err
 	return context.Cause(ctx)
 }
 
-// fill gives Garage the bucket, the reader, a key without grants, and the objects.
+// fill gives the source the bucket and the objects.
 func (m *move) fill(ctx context.Context) error {
+	if err := m.create(ctx); err != nil {
+		return err
+	}
+	return m.each(ctx, func(ctx context.Context, i int) error { return m.put(ctx, m.there, i) })
+}
+
+// create creates the bucket. Garage also gets the reader, and a key without grants.
+func (m *move) create(ctx context.Context) error {
+	if m.garage == nil {
+		return m.there.MakeBucket(ctx, bucket, minio.MakeBucketOptions{})
+	}
 	for _, args := range [][]string{
 		{"bucket", "create", bucket},
 		{"key", "create", "unused"},
@@ -56,7 +67,7 @@ func (m *move) fill(ctx context.Context) error {
 			return err
 		}
 	}
-	return m.each(ctx, func(ctx context.Context, i int) error { return m.put(ctx, m.there, i) })
+	return nil
 }
 
 func (m *move) put(ctx context.Context, c *minio.Core, i int) error {
@@ -67,7 +78,7 @@ func (m *move) put(ctx context.Context, c *minio.Core, i int) error {
 	return err
 }
 
-// check reads an object from granary, and compares it with what Garage was given.
+// check reads an object from granary, and compares it with what the source was given.
 func (m *move) check(ctx context.Context, i int) error {
 	key, v := m.object(i)
 	body, info, _, err := m.here.GetObject(ctx, bucket, key, minio.GetObjectOptions{})
@@ -109,10 +120,13 @@ func list(ctx context.Context, c *minio.Core, o minio.ListObjectsOptions) (all [
 	return all, err
 }
 
-// readsOnly checks the grant of the reader.
-func (m *move) readsOnly(ctx context.Context) error {
+// listed counts the objects, and checks that the reader may not write.
+func (m *move) listed(ctx context.Context) error {
 	if all, err := list(ctx, m.here, minio.ListObjectsOptions{Recursive: true}); len(all) != m.objects {
 		return errors.Join(err, fmt.Errorf("%d objects are listed", len(all)))
+	}
+	if m.garage == nil {
+		return nil
 	}
 	if err := m.put(ctx, m.here, 0); minio.ToErrorResponse(err).Code != "AccessDenied" {
 		return errors.Join(err, errors.New("a write was not denied"))

@@ -142,7 +142,7 @@ func TestWarnings(t *testing.T) {
 			w.cluster.status.Nodes[1].Disks = membership.DisksFailed
 		},
 		"space is not known": func(w *world) { w.facts.DiskError = "gone" },
-		"one replica": func(w *world) {
+		"one copy": func(w *world) {
 			live(w)
 			w.cluster.status.Layout.Params.Replicas = 1
 		},
@@ -221,7 +221,7 @@ func TestWithoutLostNodes(t *testing.T) {
 	var got Status
 	w.must(t, "GET", "/v1/status", "", &got)
 	text := strings.Join(got.Warnings, "\n")
-	for _, wrong := range []string{"503", "cannot be reached", "one replica"} {
+	for _, wrong := range []string{"503", "cannot be reached", "one copy"} {
 		if strings.Contains(text, wrong) {
 			t.Errorf("%q in %s", wrong, text)
 		}
