@@ -59,6 +59,9 @@ async function firstPage(page, name) {
 }
 
 async function planner(page) {
+  await page.getByRole("button", { name: "lyon-2" }).click();
+  await sees(page, "All requests go on without lyon-2");
+  await press(page, "Close");
   await visit(page, "Usage");
   await inspect(page, "usage");
   await visit(page, "Layout");

@@ -140,6 +140,9 @@ func (m *Monitor) measure(ctx context.Context) report {
 
 // lacking returns report.Lacking.
 func (m *Monitor) lacking() (list []layout.Prefix, err error) {
+	if some, err := m.Blocks.Lacks(0, ^layout.Prefix(0)); !some {
+		return nil, err
+	}
 	m.Cluster.EachView(func(first, last layout.Prefix, _ migration.View) {
 		lacks, failed := m.Blocks.Lacks(first, last)
 		if err = cmp.Or(err, failed); lacks {

@@ -53,9 +53,13 @@ func (h *Handler) status(r request, _ none) (Status, error) {
 	if f.K2VListen != "" {
 		s.K2V = scheme + "://" + f.K2VListen
 	}
+	brief := r.http.URL.Query().Has("brief")
+	if brief {
+		s.Stop = h.mayStop(r, c, []rt.NodeID{h.Env.Self()})
+	}
 	if err := h.Ready(); err != nil {
 		s.Ready, s.Missing = false, err.Error()
-	} else if !r.http.URL.Query().Has("brief") { // it asks the replicas of every bucket
+	} else if !brief { // it asks the replicas of every bucket
 		s.Stored = h.stored(r.ctx)
 	}
 	if len(c.ID) > 0 {

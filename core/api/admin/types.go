@@ -17,6 +17,8 @@ type Status struct {
 	Dev     bool   `json:"dev,omitempty"`
 	// Survival is what may fail now; absent: this node is in no cluster.
 	Survival *Survival `json:"survival,omitempty"`
+	// Stop is whether this node may stop, if no other does; only with ?brief.
+	Stop StopCheck `json:"stop,omitzero"`
 	// Integrity is whether everything is intact, and Space how full it is; absent before the first layout.
 	Integrity *Integrity    `json:"integrity,omitempty"`
 	Space     *health.Space `json:"space,omitempty"`

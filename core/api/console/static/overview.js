@@ -23,7 +23,7 @@ import {
 export const live = true;
 
 export default async function () {
-  const [s, stop] = await Promise.all([get("status?brief"), get("stop-check").catch(error => ({ error }))]);
+  const s = await get("status?brief");
   const head = title("Overview", h("small", `As node ${nameOf(s.node)} sees it · granary ${s.version}`));
   const missing = !s.ready && h("p.card", state("bad", "S3 is not served"), capital(s.missing) + ".");
   if (!s.survival) return [head, missing];
@@ -37,7 +37,7 @@ export default async function () {
         s.cluster.layout_version ? survival(s.survival) : noLayout,
         command`granary status`,
       ),
-      answer("May this node stop?", mayStop(stop), command`granary node stop-check`),
+      answer("May this node stop?", mayStop(s.stop), command`granary node stop-check --dry-run`),
       answer(
         "Is everything intact?",
         integrity(s),
@@ -89,9 +89,8 @@ function survival({ loss, text, stopped, buckets }) {
   ];
 }
 
-function mayStop({ error, may_stop, nodes, stops, until }) {
-  if (error) return ["plain", "Not known", error.message];
-  if (may_stop) return ["good", "Yes", `all requests go on without ${nodes.join(", ")}`];
+function mayStop({ may_stop, nodes, stops, until }) {
+  if (may_stop) return ["good", "Yes", `all requests go on without ${nodes.join(", ")}, if no other stops`];
   return [
     "warn",
     until ? "Not now" : "No",
@@ -229,6 +228,6 @@ async function details(n) {
     ),
     h("div.row", h("h3", "May it stop?"), state(tone, short)),
     reasons.map(sentence),
-    command`granary node stop-check ${nameOf(n)}`,
+    command`granary node stop-check --dry-run ${nameOf(n)}`,
   ]);
 }
