@@ -18,6 +18,7 @@ import (
 const (
 	garageTimeout   = time.Minute
 	garageAnswerMax = 32 << 20
+	garageKeysMax   = 10_000 // where its list ends
 )
 
 // Garage is the admin API of Garage 2. It is only read.
@@ -62,6 +63,9 @@ func (k GarageKey) BucketID(name string) (id string) {
 func (g Garage) Keys(ctx context.Context) ([]GarageKey, error) {
 	var list []struct{ ID string }
 	err := g.get(ctx, "ListKeys", &list)
+	if len(list) >= garageKeysMax {
+		err = fmt.Errorf("it lists only %d keys: copy them with granary key import", garageKeysMax)
+	}
 	keys := make([]GarageKey, len(list))
 	for n := 0; n < len(list) && err == nil; n++ {
 		err = g.get(ctx, "GetKeyInfo?showSecretKey=true&id="+url.QueryEscape(list[n].ID), &keys[n])
