@@ -7,7 +7,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -15,7 +14,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -208,29 +206,8 @@ func (b *bench) measure(ctx context.Context, what string, n *cluster.Node, befor
 
 // ask reads the progress of a node from metrics: rows that it fetched, and rows that the others sent to it.
 func (b *bench) ask(ctx context.Context, late *cluster.Node) (p progress, err error) {
-	for _, n := range b.c.Nodes {
-		if !n.Up() {
-			continue
-		}
-		text, err := n.Metrics(ctx)
-		if err != nil {
-			return p, err
-		}
-		value := func(name string) (v float64) {
-			for line := range strings.Lines(text) {
-				if at, ok := strings.CutPrefix(line, name+" "); ok && json.Unmarshal([]byte(at), &v) == nil {
-					return v
-				}
-			}
-			return 0
-		}
-		if n != late {
-			p.rows += int64(value(`granary_table_entropy_rows_total{to="others"}`))
-			continue
-		}
-		p.rows += int64(value(`granary_table_entropy_rows_total{to="this node"}`) +
-			value("granary_layout_taken_rows_total"))
-		p.blocks = int64(value("granary_block_resync_total"))
+	if p.rows, err = b.c.RowsCopiedTo(ctx, late); err == nil && late.Up() {
+		p.blocks, err = late.BlocksResynced(ctx)
 	}
-	return p, nil
+	return p, err
 }

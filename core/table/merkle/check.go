@@ -157,7 +157,7 @@ func Build(ctx context.Context, store kv.Store, hash Hash) error {
 	if err != nil || built {
 		return err
 	}
-	if err := drop(ctx, store); err != nil {
+	if err := Drop(ctx, store); err != nil {
 		return err
 	}
 	var nodes []node
@@ -191,7 +191,8 @@ func Build(ctx context.Context, store kv.Store, hash Hash) error {
 	return nil
 }
 
-func drop(ctx context.Context, store kv.Store) error {
+// Drop removes the tree of a store, so that Build makes it again.
+func Drop(ctx context.Context, store kv.Store) error {
 	for more := true; more; {
 		err := store.Update(ctx, func(w kv.Writer) error {
 			var records [][]byte

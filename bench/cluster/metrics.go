@@ -1,0 +1,53 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Count returns the sum of some of the node's counters, each named with its labels. A counter that has not
+// counted yet is 0.
+func (n *Node) Count(ctx context.Context, counters ...string) (sum int64, err error) {
+	text, err := n.Metrics(ctx)
+	for line := range strings.Lines(text) {
+		at := strings.LastIndexByte(line, ' ')
+		if at < 0 || !slices.Contains(counters, line[:at]) {
+			continue
+		}
+		value, err := strconv.ParseFloat(strings.TrimSpace(line[at:]), 64)
+		if err != nil {
+			return 0, fmt.Errorf("metrics of %s: %w", n.Name, err)
+		}
+		sum += int64(value)
+	}
+	return sum, err
+}
+
+// RowsCopiedTo counts the rows that a node has fetched, and those that the other running nodes have sent to
+// anybody. Rows count at the end of a sync session, and some count twice.
+func (c *Cluster) RowsCopiedTo(ctx context.Context, late *Node) (sum int64, err error) {
+	for _, n := range c.Nodes {
+		if !n.Up() {
+			continue
+		}
+		counters := []string{`granary_table_entropy_rows_total{to="others"}`}
+		if n == late {
+			counters = []string{`granary_table_entropy_rows_total{to="this node"}`,
+				"granary_layout_taken_rows_total"}
+		}
+		rows, err := n.Count(ctx, counters...)
+		if err != nil {
+			return 0, err
+		}
+		sum += rows
+	}
+	return sum, nil
+}
+
+// BlocksResynced counts the missing blocks that the node has fetched since its start.
+func (n *Node) BlocksResynced(ctx context.Context) (int64, error) {
+	return n.Count(ctx, "granary_block_resync_total")
+}

@@ -1,0 +1,162 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"granary/bench/cluster"
+	"granary/core/kv"
+	"granary/core/table/merkle"
+	"granary/core/table/rowkey"
+	"granary/prod/bolt"
+	"granary/prod/sched"
+)
+
+// A template is an object that came by a PUT. All other objects of its bucket are copies of its rows, under
+// other keys. So they are what a node writes, whatever the format is.
+
+const (
+	templateContent = "sixteen bytes..."
+	// rowsPerObject counts the object's own row, and that of its content.
+	rowsPerObject = 2
+	// batchRows is how many rows one transaction writes.
+	batchRows = 10_000
+)
+
+// row is a stored row of a template. Its local key has the object's key between before and after.
+type row struct{ before, after, value []byte }
+
+func templateKey(bucket string) string { return "template of " + bucket + "." }
+
+// putTemplates creates the buckets with their templates, stops the nodes, and reads the templates' rows.
+func (b *bench) putTemplates(ctx context.Context) error {
+	b.templates = map[string][]row{}
+	for _, s := range allSeries {
+		b.templates[s.bucket] = nil
+	}
+	for bucket := range b.templates {
+		if err := b.client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
+			return err
+		}
+		if err := b.put(ctx, bucket, templateKey(bucket), []byte(templateContent)); err != nil {
+			return err
+		}
+	}
+	if err := b.c.Stop(ctx); err != nil {
+		return err
+	}
+	return withStore(b.c.Nodes[0], func(s kv.Store) error { return s.View(b.readTemplates) })
+}
+
+func (b *bench) readTemplates(r kv.Reader) error {
+	for bucket := range b.templates {
+		var rows []row
+		r.Ascend([]byte{rowkey.First}, nil, func(key, value []byte) bool {
+			if before, after, ok := bytes.Cut(bytes.Clone(key), []byte(templateKey(bucket))); ok {
+				rows = append(rows, row{before, after, bytes.Clone(value)})
+			}
+			return true
+		})
+		if len(rows) != rowsPerObject {
+			return fmt.Errorf("the template of %s has %d rows, want %d", bucket, len(rows), rowsPerObject)
+		}
+		b.templates[bucket] = rows
+	}
+	return nil
+}
+
+func storePath(n *cluster.Node) string { return filepath.Join(n.Data, "metadata.db") }
+
+// withStore opens the store of a stopped node for f.
+func withStore(n *cluster.Node, f func(kv.Store) error) error {
+	env := sched.New([32]byte{}, sched.Options{})
+	defer env.Stop(time.Minute)
+	store, err := bolt.Open(env, storePath(n), bolt.DefaultOptions())
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(store), store.Close())
+}
+
+// fill adds objects at all nodes until there are so many.
+func (b *bench) fill(ctx context.Context, objects int) error {
+	if err := b.c.Stop(ctx); err != nil {
+		return err
+	}
+	began := time.Now()
+	err := inParallel(len(b.c.Nodes), func(i int) error {
+		return withStore(b.c.Nodes[i], func(s kv.Store) error { return b.fillStore(ctx, s, objects) })
+	})
+	if err != nil {
+		return err
+	}
+	if err := b.startAll(ctx); err != nil {
+		return err
+	}
+	file, err := os.Stat(storePath(b.c.Nodes[0]))
+	if err != nil {
+		return err
+	}
+	b.objects, b.memory = objects, 0
+	b.record("rows of a node", float64(rowsPerObject*objects))
+	b.record("file of a node, MB", float64(file.Size())/1e6)
+	b.record("filling, s", time.Since(began).Seconds())
+	return nil
+}
+
+// fillStore adds the rows of objects. It drops the Merkle tree, so the node builds it at its next start.
+func (b *bench) fillStore(ctx context.Context, store kv.Store, objects int) error {
+	for _, s := range allSeries {
+		for _, r := range b.templates[s.bucket] {
+			if err := r.copyTo(ctx, store, s, b.objects/s.oneIn, objects/s.oneIn); err != nil {
+				return err
+			}
+		}
+	}
+	return merkle.Drop(ctx, store)
+}
+
+// copyTo writes the row for the keys [first, end) of a series.
+func (r row) copyTo(ctx context.Context, store kv.Store, s series, first, end int) (err error) {
+	for from := first; from < end && err == nil; from += batchRows {
+		err = store.Update(ctx, func(w kv.Writer) error {
+			key := bytes.Clone(r.before)
+			for i := from; i < min(from+batchRows, end); i++ {
+				key = append(append(key[:len(r.before)], s.key(i)...), r.after...)
+				w.Put(key, r.value)
+			}
+			return nil
+		})
+	}
+	return err
+}
+
+// startAll starts the nodes, and waits until they have built their Merkle trees and serve.
+func (b *bench) startAll(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, waitMax)
+	defer cancel()
+	err := inParallel(len(b.c.Nodes), func(i int) error {
+		n := b.c.Nodes[i]
+		if err := n.Start(); err != nil {
+			return err
+		}
+		return cluster.Poll(ctx, time.Second, func() error {
+			if !n.Up() {
+				cancel()
+				return fmt.Errorf("%s has ended:\n%s", n.Name, n.LogTail(10))
+			}
+			return n.Ready(ctx)
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return b.c.WaitConnected(ctx)
+}

@@ -1,0 +1,137 @@
+// Command scale measures three real nodes against the number of objects that they hold: requests, a start
+// after a kill, resync, and memory. Then it measures an upload of 10,000 parts.
+//
+//	go run ./bench/scale -granary bin/granary -objects 50000,500000,5000000
+//
+// Between two measurements it stops the nodes, and writes rows into their stores in sorted batches. That is a
+// hundred times cheaper than PUTs. It prints Markdown, and fails if a node needs too much memory.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/minio/minio-go/v7"
+
+	"granary/bench/cluster"
+	"granary/bench/report"
+)
+
+// memoryMax bounds the memory of a node beside its mapped files, in bytes.
+const memoryMax = 64e6
+
+func main() {
+	if err := run(); err != nil {
+		fmt.Fprintln(os.Stderr, "scale:", err)
+		os.Exit(1)
+	}
+}
+
+// bench is one run.
+type bench struct {
+	c         *cluster.Cluster
+	client    *minio.Core      // of the first node
+	templates map[string][]row // by bucket
+	objects   int              // that fill has written
+	memory    int64            // the most that a node had since the last fill, beside mapped files
+	lines     [][]string       // of the table: a name, and a value for each size
+}
+
+func run() (err error) {
+	binary := flag.String("granary", "bin/granary", "path of the binary")
+	parent := flag.String("folder", "", "folder for data: 2 GB for a million objects (temporary)")
+	objects := flag.String("objects", "50000,500000,5000000", "numbers of objects; each has two rows")
+	parts := flag.Bool("parts", true, "measure an upload of 10,000 parts at the end")
+	flag.Parse()
+	sizes, err := parseSizes(*objects)
+	if err != nil {
+		return err
+	}
+	o := cluster.Options{Env: []string{"GOGC="}} // memory as a node manages it
+	if o.Binary, err = filepath.Abs(*binary); err != nil {
+		return err
+	}
+	if o.Folder, err = os.MkdirTemp(*parent, "granary-scale-"); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(o.Folder)) }()
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	machine, err := report.Machine(ctx, o.Folder)
+	if err != nil {
+		return err
+	}
+	fmt.Println(machine)
+	b := &bench{}
+	if b.c, err = cluster.Three(ctx, o); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, b.c.Close()) }()
+	return b.all(ctx, sizes, *parts)
+}
+
+// parseSizes reads ascending numbers of objects.
+func parseSizes(text string) (sizes []int, err error) {
+	last := 0
+	for word := range strings.SplitSeq(text, ",") {
+		n, err := strconv.Atoi(word)
+		if err != nil || n <= last || n%objectsStep != 0 {
+			return nil, fmt.Errorf("-objects %s: want ascending multiples of %d", text, objectsStep)
+		}
+		sizes, last = append(sizes, n), n
+	}
+	return sizes, nil
+}
+
+// all measures at each size, and prints the tables.
+func (b *bench) all(ctx context.Context, sizes []int, parts bool) (err error) {
+	if b.client, err = b.c.Client(0); err != nil {
+		return err
+	}
+	if err := b.putTemplates(ctx); err != nil {
+		return err
+	}
+	head, most := []string{"objects"}, int64(0)
+	for _, n := range sizes {
+		if err := b.fill(ctx, n); err != nil {
+			return fmt.Errorf("fill with %d objects: %w", n, err)
+		}
+		if err := b.measure(ctx); err != nil {
+			return fmt.Errorf("with %d objects: %w", n, err)
+		}
+		head, most = append(head, strconv.Itoa(n)), max(most, b.memory)
+	}
+	fmt.Println(report.Table(head, b.lines))
+	if parts {
+		b.lines = nil
+		if err := b.upload(ctx); err != nil {
+			return err
+		}
+		fmt.Println(report.Table([]string{"an upload of 10,000 parts", ""}, b.lines))
+	}
+	if most > memoryMax {
+		return fmt.Errorf("a node had %d bytes beside mapped files, want at most %.0f", most, memoryMax)
+	}
+	return nil
+}
+
+// record adds a value to a line of the table, and shows it as progress.
+func (b *bench) record(name string, value float64) {
+	text := report.Short(value)
+	fmt.Fprintf(os.Stderr, "%d objects: %s: %s\n", b.objects, name, text)
+	for i, line := range b.lines {
+		if line[0] == name {
+			b.lines[i] = append(line, text)
+			return
+		}
+	}
+	b.lines = append(b.lines, []string{name, text})
+}
