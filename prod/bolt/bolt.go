@@ -87,7 +87,7 @@ type Store struct {
 	closed   bool
 	oldest   time.Duration // no write since the last checkpoint is older
 
-	batch int // how many writes the next transaction of a checkpoint has
+	batch int // how many writes the next transaction of a checkpoint has at most
 
 	size, free, logged atomic.Int64 // bytes: of the file and its free pages, after the last checkpoint; of
 	// the log since then

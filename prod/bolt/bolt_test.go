@@ -442,6 +442,27 @@ func TestBatchesFollowMemory(t *testing.T) {
 	}
 }
 
+// A transaction ends at its budget although the writes are tiny: each of them touches another page.
+func TestScatteredWritesEndTransaction(t *testing.T) {
+	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
+	var scattered []overlay.Write
+	for i := range 500 {
+		if err := put(s, fmt.Sprintf("%03d", i), strings.Repeat("x", os.Getpagesize()/3)); err != nil {
+			t.Fatal(err)
+		}
+		scattered = append(scattered, overlay.Write{Key: fmt.Appendf(nil, "%03d+", i), Value: []byte{}})
+	}
+	if err := (*engine)(s).flush(); err != nil {
+		t.Fatal(err)
+	}
+	s.batch = batchMax
+	budget := 20 * int64(os.Getpagesize())
+	n, changed, err := (*engine)(s).write(scattered, budget, s.position)
+	if err != nil || changed > 2*budget {
+		t.Errorf("%d writes changed %d bytes, want about %d: %v", n, changed, budget, err)
+	}
+}
+
 // A snapshot that comes beside Close leaves the closed store alone.
 func TestFlushAfterClose(t *testing.T) {
 	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())

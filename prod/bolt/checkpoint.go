@@ -19,10 +19,9 @@ import (
 const (
 	// checkpointEvery is how long a write stays in memory while others come.
 	checkpointEvery = time.Minute
-	// changedMax is how many bytes of pages a transaction may change before the next one gets fewer writes:
-	// bbolt keeps them in memory until the end. Many small transactions would write the list of free pages
-	// many times.
-	changedMax = 16 << 20
+	// changedMax is about how many bytes of pages a transaction changes: bbolt keeps them in memory until the
+	// end, and as much again for their entries.
+	changedMax = 2 << 20
 	// batchFirst is how many writes the first transaction has, and batchMax bounds those of the others.
 	batchFirst, batchMax = 64, 1 << 16
 )
@@ -46,27 +45,19 @@ func (e *engine) recover(path string) error {
 }
 
 // apply makes writes part of the file, in the order of their keys, and then the position.
-func (e *engine) apply(writes *overlay.Layer, at position) (err error) {
-	var batch []overlay.Write
-	writes.Each(func(w overlay.Write) {
-		if len(batch) >= e.batch && err == nil {
-			var changed int64
-			if changed, err = e.write(batch, nil); changed > changedMax {
-				e.batch = max(e.batch/2, 1)
-			} else {
-				e.batch = min(2*e.batch, batchMax)
-			}
-			batch = batch[:0]
+func (e *engine) apply(writes *overlay.Layer, at position) error {
+	left := make([]overlay.Write, 0, writes.Len())
+	writes.Each(func(w overlay.Write) { left = append(left, w) })
+	for {
+		// Each transaction writes the list of free pages, so a long list needs large transactions.
+		budget := max(changedMax, int64(e.db.Stats().FreelistInuse))
+		n, changed, err := e.write(left, budget, at)
+		if left = left[n:]; err != nil || len(left) == 0 {
+			return err
 		}
-		if err == nil {
-			batch = append(batch, w)
-		}
-	})
-	if err != nil {
-		return err
+		// Pages with large values are longer than others. Only the commit tells by how much.
+		e.batch = int(max(1, min(int64(n)*budget/max(changed, 1), int64(min(2*e.batch, batchMax)))))
 	}
-	_, err = e.write(batch, &at)
-	return err
 }
 
 // checkpointIfDue begins a checkpoint if there is reason. Under turn.

@@ -72,13 +72,13 @@ func (e *engine) stored(writes *overlay.Overlay) []overlay.Write {
 	return list
 }
 
-// write applies writes, in the order of their keys, in one bbolt transaction. They are durable when it
-// returns nil. at, if not nil, is written too.
-func (e *engine) write(writes []overlay.Write, at *position) (changed int64, err error) {
+// write applies the first n of writes in one bbolt transaction, and at if they are all. They are durable when
+// it returns nil. changed is the size of the pages that it wrote, which should be about budget.
+func (e *engine) write(writes []overlay.Write, budget int64, at position) (n int, changed int64, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	tx, err := e.db.Begin(true)
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	defer func() {
 		if v := recover(); v != nil {
@@ -86,19 +86,8 @@ func (e *engine) write(writes []overlay.Write, at *position) (changed int64, err
 			abandon(tx)
 		}
 	}()
-	bucket := tx.Bucket(bucketName)
-	bucket.FillPercent = float64(e.opts.FillPercent) / 100
-	for _, w := range writes {
-		if w.Value == nil {
-			err = bucket.Delete(w.Key)
-		} else {
-			err = bucket.Put(w.Key, w.Value)
-		}
-		if err != nil {
-			break
-		}
-	}
-	if err == nil && at != nil {
+	n, err = e.putSome(tx, writes[:min(len(writes), e.batch)], budget)
+	if err == nil && n == len(writes) {
 		err = at.put(tx)
 	}
 	if err == nil {
@@ -106,14 +95,32 @@ func (e *engine) write(writes []overlay.Write, at *position) (changed int64, err
 	}
 	if err != nil {
 		tx.Rollback()
-		return 0, err
+		return 0, 0, err
 	}
 	if err := tx.Commit(); err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	stats := tx.Stats()
 	changed = stats.GetPageAlloc() - int64(e.db.Stats().FreelistInuse)
-	return changed, point.Pass("bolt/commit-after")
+	return n, changed, point.Pass("bolt/commit-after")
+}
+
+// putSome applies writes until they and the pages that they touch have budget bytes. It returns how many.
+func (e *engine) putSome(tx *bbolt.Tx, writes []overlay.Write, budget int64) (n int, err error) {
+	bucket, page := tx.Bucket(bucketName), int64(e.db.Info().PageSize)
+	bucket.FillPercent = float64(e.opts.FillPercent) / 100
+	for i, w := range writes {
+		if w.Value == nil {
+			err = bucket.Delete(w.Key)
+		} else {
+			err = bucket.Put(w.Key, w.Value)
+		}
+		budget -= int64(len(w.Key) + len(w.Value))
+		if stats := tx.Stats(); err != nil || stats.GetNodeCount()*page >= budget {
+			return i + 1, err
+		}
+	}
+	return len(writes), nil
 }
 
 // abandon releases the write lock of a transaction in which bbolt panicked. Close would wait for it.
