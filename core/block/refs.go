@@ -121,7 +121,11 @@ func (r *Rows) onRepair(tx *table.Tx, at table.Address, is *refRow) error {
 // block leaves the repair queue, and enters the delete queue if it is present.
 func (r *Rows) referenceGone(tx *table.Tx, at table.Address) error {
 	h, w := Hash(at.PK), tx.Records()
-	live, err := r.live(&tx.Reader)
+	// References are often deleted in order. A search from the first one would pass all those, each time.
+	live, err := r.liveIn(&tx.Reader, at.Sort, nil)
+	if err == nil && !live {
+		live, err = r.liveIn(&tx.Reader, nil, at.Sort)
+	}
 	if err != nil {
 		return err
 	}
@@ -203,8 +207,11 @@ func (r *Rows) clearLostRows(at kv.Reader, h Hash) (rows []table.Row, err error)
 }
 
 // live reports whether the block whose rows r reads has a live reference.
-func (r *Rows) live(rows *table.Reader) (live bool, err error) {
-	err = r.refs.Scan(rows, nil, nil, func(_ []byte, v refRow) bool {
+func (r *Rows) live(rows *table.Reader) (bool, error) { return r.liveIn(rows, nil, nil) }
+
+// liveIn is live for the owners in [start, end).
+func (r *Rows) liveIn(rows *table.Reader, start, end []byte) (live bool, err error) {
+	err = r.refs.Scan(rows, start, end, func(_ []byte, v refRow) bool {
 		live = v.live()
 		return !live
 	})
