@@ -70,7 +70,8 @@ latency-real: ## what requests take of real processes in three sites 100 ms apar
 	$(GO) build -o $(BIN)/latency-real ./experiments/latency/real
 	$(GO) build -o $(BIN)/plots ./plots/cmd/plots
 	@status=0; $$(chrt -r 5 true 2>/dev/null && echo chrt -r 5) $(BIN)/latency-real \
-		-granary $(BIN)/granary -wan $(BIN)/wan || status=$$?; $(BIN)/plots experiments/latency && exit $$status
+		-granary $(BIN)/granary -wan $(BIN)/wan $(FLAGS) || status=$$?; \
+		$(BIN)/plots experiments/latency && exit $$status
 
 figures: ## run the experiments and draw their figures
 	$(GO) run ./experiments/quorum

@@ -138,6 +138,19 @@ func (n *Node) Restart(ctx context.Context) (time.Duration, error) {
 	return time.Since(began), err
 }
 
+// ReplaceDisk stops the node, removes its blocks, and starts it with an empty disk at a path.
+func (n *Node) ReplaceDisk(ctx context.Context, disk string) error {
+	if err := n.Stop(ctx); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(filepath.Join(n.Data, "blocks")); err != nil {
+		return err
+	}
+	n.Setenv("GRANARY_DATA_DISKS=" + disk)
+	_, err := n.Restart(ctx)
+	return err
+}
+
 // Start starts a node whose process has ended. A node is ready only once it reaches a quorum.
 func (n *Node) Start() error {
 	args := []string{"server"}

@@ -97,14 +97,7 @@ func (b *bench) absence(ctx context.Context) error {
 // lostDisk replaces the third node's disk for blocks by an empty one.
 func (b *bench) lostDisk(ctx context.Context, disk string) error {
 	late := b.c.Nodes[2]
-	if err := late.Stop(ctx); err != nil {
-		return err
-	}
-	if err := os.RemoveAll(filepath.Join(late.Data, "blocks")); err != nil {
-		return err
-	}
-	late.Setenv("GRANARY_DATA_DISKS=" + disk)
-	if _, err := late.Restart(ctx); err != nil {
+	if err := late.ReplaceDisk(ctx, disk); err != nil {
 		return err
 	}
 	return b.measure(ctx, "after the loss of the disk", late, 0, 0)

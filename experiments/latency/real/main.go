@@ -35,6 +35,7 @@ type run struct {
 	attempts     int // at a measurement, if the network was not exact
 	congestion   string
 	queue        time.Duration // longest wait for a link; packets that would wait longer are dropped
+	resyncSpeed  int           // MiB/s
 	only         string
 	keep         bool
 	rows         []s3lat.Row
@@ -61,6 +62,7 @@ func realMain() (err error) {
 	flag.StringVar(&r.congestion, "congestion", "",
 		"TCP congestion control `name`, which a namespace must be allowed to choose: rows apart")
 	flag.DurationVar(&r.queue, "queue", 100*time.Millisecond, "longest wait for a link")
+	flag.IntVar(&r.resyncSpeed, "resync-speed", 8, "limit of a resync in MiB/s; more needs more data")
 	flag.StringVar(&r.only, "only", "", "make only the measurements whose names contain this")
 	flag.BoolVar(&r.keep, "keep", false, "keep data folders and logs")
 	out := flag.String("out", "experiments/latency", "the `folder` of the experiment; empty: only print")
@@ -123,7 +125,12 @@ func (r *run) play(ctx context.Context, s scene) (err error) {
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
 	for _, m := range s.measures {
-		if err := r.measure(ctx, w, m); err != nil {
+		if s.resync {
+			err = r.duringResync(ctx, w, m, func() error { return r.measure(ctx, w, m) })
+		} else {
+			err = r.measure(ctx, w, m)
+		}
+		if err != nil {
 			return err
 		}
 	}

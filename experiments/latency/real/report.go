@@ -141,6 +141,9 @@ func report(rows []s3lat.Row, l loads) string {
 		if row.Idle > 0 {
 			object += fmt.Sprintf(", %v", row.Idle)
 		}
+		if _, stress, ok := strings.Cut(row.Topology, withStress); ok {
+			object += ", " + stress
+		}
 		fmt.Fprintf(&text, "| %s | %s | %d | %.1f (%.1f, %.1f to %.1f) | %s | %s | %s |\n", row.Operation,
 			object, row.Count, millis(row.Mean), millis(row.P50), millis(row.Min), millis(row.Max), over,
 			aimOf(row.Bar).verdict(row), agreement(row.Mean, simulated[row.Bar]))

@@ -4,6 +4,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/bench/s3lat"
@@ -16,8 +17,13 @@ type scene struct {
 	gateway  string // the node that stores nothing, if there is one
 	system   string // in the data
 	sysctl   map[string]string
+	stress   string // what disturbs the requests, as the data and the table name it; empty: nothing
+	resync   bool   // the measured node has lost its blocks
 	measures []measure
 }
+
+// withStress stands between the name of a topology and a stress, in the data.
+const withStress = " with "
 
 // measure is one plan at one node.
 type measure struct {
@@ -83,6 +89,7 @@ func scenes(r *run) []scene {
 	if r.congestion != "" {
 		system, near, long = system+", "+r.congestion, r.congestion, r.congestion
 	}
+	stressed := []measure{{node: "a1", plan: plan(small, r.count, 3, 0, all...)}}
 	return []scene{{
 		name: "three sites", topology: "3dc-100ms", system: system, sysctl: hosts(near),
 		measures: []measure{
@@ -99,5 +106,14 @@ func scenes(r *run) []scene {
 			{node: "a1", rate: linkRate, plan: plan(large, r.bigCount, 1, 0, s3lat.PutObject)},
 			{node: "d1", rate: linkRate, plan: plan(large, r.bigCount, 1, 0, s3lat.GetObject)},
 		},
+	}, {
+		name: "stress: loss", stress: "1 % loss", topology: "experiments/latency/lossy.toml", system: system,
+		sysctl: hosts(near), measures: slices.Clone(stressed),
+	}, {
+		name: "stress: resync", stress: "resync", topology: "3dc-100ms", system: system, resync: true,
+		sysctl: hosts(near), measures: slices.Clone(stressed),
+	}, {
+		name: "stress: long links, resync", stress: "resync on long links", gateway: "d1", resync: true,
+		topology: "experiments/latency/200mbit.toml", system: system, sysctl: hosts(long), measures: stressed,
 	}}
 }

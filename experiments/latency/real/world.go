@@ -168,6 +168,9 @@ func (r *run) attempt(ctx context.Context, w *world, m measure) (rows []s3lat.Ro
 		return nil, false, err
 	}
 	like := s3lat.Bar{World: s3lat.Real, System: w.scene.system, Topology: w.topology.Name}
+	if w.scene.stress != "" {
+		like.Topology += withStress + w.scene.stress
+	}
 	rows = times.Rows(like, m.plan, round, quorum)
 	if m.rate > 0 {
 		rows = throughput(rows, m.rate)
@@ -198,5 +201,5 @@ func (w *world) exact(m measure) (bool, error) {
 		return false, err
 	}
 	fmt.Println(stats)
-	return m.plan.Size > small || stats.Errors.Quantile(990) <= lateMax, nil
+	return m.plan.Size > small || w.scene.resync || stats.Errors.Quantile(990) <= lateMax, nil
 }
