@@ -21,5 +21,7 @@ func (e etag) String() string {
 	if len(e) == 0 || int(e[0]) >= len(e) {
 		return ""
 	}
-	return hex.EncodeToString(e[1:1+e[0]]) + string(e[1+e[0]:])
+	end := 1 + int(e[0])
+	text := hex.AppendEncode(make([]byte, 0, 64), e[1:end])
+	return string(append(text, e[end:]...))
 }

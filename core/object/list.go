@@ -7,12 +7,15 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"granary/core/bucket"
+	"granary/core/hlc"
 	"granary/core/rt"
 	"granary/core/table"
+	"granary/core/table/replica"
 )
 
 // List returns a page of a listing: 1 round on converged data. A monotonic one brings what replicas do not
@@ -24,19 +27,24 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (Page,
 	if err != nil || q.Max == 0 {
 		return Page{}, err
 	}
-	res, err := s.listObjects(ctx, table.ListRequest{Subject: "objects", PK: pkOf(b),
+	encoded := func(row []byte) ([]byte, error) { return row, nil }
+	res, err := listObjects(ctx, s, encoded, table.ListRequest{Subject: "objects", PK: pkOf(b),
 		Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), From: from, Max: q.Max})
 	if err != nil {
 		return Page{}, err
 	}
 	page := Page{Truncated: res.More}
-	for _, item := range res.Items {
+	for i, item := range res.Items {
 		page.NextKey = string(item.Sort)
 		if item.Prefix {
-			page.Prefixes = append(page.Prefixes, string(item.Sort))
+			page.Prefixes = append(page.Prefixes, page.NextKey)
 			continue
 		}
-		page.Entries = append(page.Entries, item.Value.Winner.entry(Key(item.Sort)))
+		e, err := entryOf(Key(page.NextKey), item.Value)
+		if err != nil {
+			return Page{}, fmt.Errorf("listed object %q: %w", item.Sort, err)
+		}
+		page.Entries = append(slices.Grow(page.Entries, len(res.Items)-i), e)
 	}
 	if res.More {
 		page.NextToken = base64.RawURLEncoding.EncodeToString(res.Next.Encode())
@@ -46,11 +54,12 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (Page,
 
 // listObjects reads a page of object rows. Writes during a monotonic listing make replicas differ again. So
 // from the second look on, the page may end before the first key in which they differ.
-func (s *Store) listObjects(ctx context.Context, q table.ListRequest) (table.ListResult[objectRow], error) {
+func listObjects[V any](ctx context.Context, s *Store, decode func([]byte) (V, error), q table.ListRequest) (
+	table.ListResult[V], error) {
 	ctx, cancel := s.env.WithTimeout(ctx, table.ReadTimeout)
 	defer cancel()
 	for held := false; ; held = true {
-		res, err := table.ListRows(ctx, s.tables, s.rows.objects, q)
+		res, err := table.ListAs(ctx, s.tables, s.rows.objects, q, decode)
 		if err != nil || len(res.Diverged) == 0 || table.ConsistencyOf(ctx) != table.Monotonic {
 			return res, err
 		}
@@ -111,6 +120,18 @@ func (v version) entry(k Key) Entry {
 		e.Checksum = v.Checksums[0].Algo
 	}
 	return e
+}
+
+// entryOf is version.entry of an encoded object row. It decodes only what an entry has.
+func entryOf(k Key, row []byte) (Entry, error) {
+	const stamp, size, tag, checksums, class = 2, 4, 5, 7, 15 // fields of version
+	var f [class + 1][]byte
+	err := replica.PickFields(f[:], replica.PickAt(row, 1))
+	return Entry{Key: k, Size: int64(replica.PickUint(f[size])),
+		ETag:     etag(replica.PickBytes(f[tag])).String(),
+		Modified: hlc.Stamp(replica.PickUint(f[stamp])).Time(),
+		Checksum: string(replica.PickBytes(replica.PickFirst(f[checksums]), 1)),
+		Class:    cmp.Or(string(replica.PickBytes(f[class])), Standard)}, err
 }
 
 // Empty reports whether a read quorum knows of no complete object, and of no version or delete marker, in a

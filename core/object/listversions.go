@@ -185,7 +185,7 @@ func (s *Store) listPlain(ctx context.Context, b bucket.BucketID, q VersionsQuer
 	if err != nil {
 		return nil, nil, err
 	}
-	res, err := s.listObjects(ctx, table.ListRequest{Subject: "objects", PK: pkOf(b),
+	res, err := listObjects(ctx, s, s.rows.objects.Decode, table.ListRequest{Subject: "objects", PK: pkOf(b),
 		Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), From: from, Max: q.Max})
 	for _, item := range res.Items {
 		v := item.Value.Winner

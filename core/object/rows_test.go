@@ -149,6 +149,25 @@ func TestGlance(t *testing.T) {
 	})
 }
 
+// TestEntryOf: the entry of an encoded row is that of the decoded one. A row that is cut short is an error.
+func TestEntryOf(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		v := genVersion(t)
+		v.Stamp, v.Size = hlc.Stamp(rapid.Uint64().Draw(t, "at")), rapid.Int64Min(0).Draw(t, "size")
+		v.Checksums = rapid.SliceOfN(rapid.Make[Checksum](), 0, 2).Draw(t, "checksums")
+		raw, err := codec.Marshal(objectRow{Winner: v})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := entryOf("k", raw); err != nil || got != v.entry("k") {
+			t.Fatalf("%+v, %v; want %+v", got, err, v.entry("k"))
+		}
+		if got, err := entryOf("k", raw[:rapid.IntRange(0, len(raw)-1).Draw(t, "cut")]); err == nil {
+			t.Fatalf("a part of a row gave %+v", got)
+		}
+	})
+}
+
 func goldenRows() map[string]any {
 	v := version{ID: VersionID{1, 2}, Stamp: 1 << 40, State: complete, Size: 70_000,
 		ETag:      newETag("d41d8c-2"),

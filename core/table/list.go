@@ -94,22 +94,29 @@ func (r *ListResult[T]) CutDiverged() bool {
 // Cost: one round if the replicas agree. Another one if a replica missed the deletion of a group's first live
 // row, or if thousands of tombstones come before a live row.
 func ListRows[T any](ctx context.Context, t *Tables, tab *Table[T], q ListRequest) (ListResult[T], error) {
-	return listRows(ctx, t, tab, q, false)
+	return listRows(ctx, t, tab, q, false, tab.Decode)
+}
+
+// ListAs is ListRows for a caller that reads the encoded rows itself, since it needs only some fields.
+func ListAs[V any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest,
+	decode func(row []byte) (V, error)) (ListResult[V], error) {
+	return listRows(ctx, t, tab, q, false, decode)
 }
 
 // ScanRows is ListRows for every row of the range, without folding. It ignores Def.Live and Def.Skip. Rows
 // are projected as for a listing.
 func ScanRows[T any](ctx context.Context, t *Tables, tab *Table[T], q ListRequest) (ListResult[T], error) {
 	q.Delimiter = nil
-	return listRows(ctx, t, tab, q, true)
+	return listRows(ctx, t, tab, q, true, tab.Decode)
 }
 
-func listRows[T any](ctx context.Context, t *Tables, tab *Table[T], q ListRequest, all bool) (
-	ListResult[T], error) {
+func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest, all bool,
+	decode func([]byte) (T, error)) (ListResult[T], error) {
+	id, _, _ := tab.Describe()
 	l := newListing(tab, q, all)
 	ctx, cancel := t.env.WithTimeout(ctx, ReadTimeout)
 	defer cancel()
-	req := pageRequest{Table: tab.ID(), PK: q.PK, All: all}
+	req := pageRequest{Table: id, PK: q.PK, All: all}
 	for req.Asks = l.asks(); req.Asks != nil; req.Asks = l.asks() {
 		asked := req
 		answers, err := t.askPages(ctx, &asked, q.Subject)
@@ -121,7 +128,7 @@ func listRows[T any](ctx context.Context, t *Tables, tab *Table[T], q ListReques
 		}
 	}
 	t.env.Sometimes("listing took a second round", l.rounds > 1)
-	return pageOf(tab, l)
+	return pageOf(l, decode)
 }
 
 func newListing(s replica.ListSchema, q ListRequest, all bool) *listing {
@@ -138,14 +145,14 @@ func newListing(s replica.ListSchema, q ListRequest, all bool) *listing {
 }
 
 // pageOf decodes the rows of a finished listing.
-func pageOf[T any](tab *Table[T], l *listing) (page ListResult[T], err error) {
+func pageOf[T any](l *listing, decode func([]byte) (T, error)) (page ListResult[T], err error) {
 	page = ListResult[T]{More: l.more, Rounds: l.rounds, Diverged: l.diverged}
 	page.Items = make([]ListItem[T], len(l.items))
 	for i, it := range l.items {
 		item := &page.Items[i]
 		item.Sort, item.Prefix = it.sort, it.group
 		if !it.group {
-			if item.Value, err = tab.Decode(it.row); err != nil {
+			if item.Value, err = decode(it.row); err != nil {
 				return ListResult[T]{}, err
 			}
 		}

@@ -144,7 +144,7 @@ func run(t testing.TB, tab *Table[mark], stores []*heap, l *listing, max pageLim
 			t.Fatal(err)
 		}
 	}
-	page, err := pageOf(tab, l)
+	page, err := pageOf(l, tab.Decode)
 	if err != nil {
 		t.Fatal(err)
 	}

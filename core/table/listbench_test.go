@@ -121,7 +121,7 @@ func BenchmarkPage(b *testing.B) {
 				if err := l.merge(answers); err != nil {
 					b.Fatal(err)
 				}
-				page, err := pageOf(tab, l)
+				page, err := pageOf(l, tab.Decode)
 				if err != nil || len(page.Items) != ListMax {
 					b.Fatal(len(page.Items), err)
 				}

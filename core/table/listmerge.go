@@ -2,6 +2,7 @@ package table
 
 import (
 	"bytes"
+	"slices"
 
 	"granary/core/hlc"
 	"granary/core/kv"
@@ -136,6 +137,7 @@ func (l *listing) merge(answers [][]answer) error {
 // mergeRange turns the answers about the range into items.
 func (l *listing) mergeRange(heads []cursor) error {
 	e := leastEnd(heads)
+	l.items = slices.Grow(l.items, len(heads[0].rows))
 	certain := 0
 	for certain <= l.max {
 		k := least(heads, e)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 
 	"granary/core/hlc"
 	"granary/core/kv"
@@ -27,6 +28,8 @@ const (
 	pageAsksMax = 256
 	// pageViewMax is how many rows one read transaction reads.
 	pageViewMax = 1_000
+	// pageSample is after how many rows an answer is expected to become full.
+	pageSample = 64
 )
 
 // pageRequest asks a replica for rows of one partition key, in several ranges.
@@ -229,7 +232,9 @@ func (p *pageScan) visit(k, stored []byte) bool {
 		return false
 	}
 	p.answer.Rows = pack(p.answer.Rows, sort, p.row, live)
-	p.answer.Count++
+	if p.answer.Count++; p.answer.Count == pageSample {
+		p.reserve()
+	}
 	if live {
 		p.live++
 	}
@@ -241,6 +246,13 @@ func (p *pageScan) visit(k, stored []byte) bool {
 		return false
 	}
 	return p.continueAfter(k)
+}
+
+// reserve makes room for a full answer of rows like the first ones. Growth in steps would allocate five times
+// as much.
+func (p *pageScan) reserve() {
+	size := min(len(p.answer.Rows)*p.ask.Live/pageSample, p.max.bytes)
+	p.answer.Rows = slices.Grow(p.answer.Rows, size)
 }
 
 // skip skips the rows before the sort key to, which no listing shows.

@@ -9,7 +9,7 @@ type listing struct {
 	query object.ListQuery
 	most  int // maximum number of entries; 0 is answered without a read
 	urls  bool
-	owner string // shown with each entry, empty for none
+	owner doc // the element that each entry has, empty for none
 }
 
 // listing reads the common parameters.
@@ -86,7 +86,7 @@ func (c *call) listObjects() error {
 		return err
 	}
 	l.query.After = c.params.get("marker")
-	l.owner = string(c.bucket.Owner)
+	l.owner.owner("Owner", string(c.bucket.Owner))
 	return c.list(&l, "ListBucketResult", func(d *doc, page *object.Page) {
 		d.key("Marker", l.query.After)
 		if page.Truncated {
@@ -110,7 +110,7 @@ func (c *call) listObjectsV2() error {
 	}
 	l.query.Token, l.query.After = token, c.params.get("start-after")
 	if c.params.get("fetch-owner") == "true" {
-		l.owner = string(c.bucket.Owner)
+		l.owner.owner("Owner", string(c.bucket.Owner))
 	}
 	return c.list(&l, "ListBucketResult", func(d *doc, page *object.Page) {
 		d.someKey("StartAfter", l.query.After)
@@ -145,14 +145,12 @@ func (l *listing) head(d *doc, truncated bool) {
 }
 
 // content adds what an entry says of the content of an object.
-func (d *doc) content(e *object.Entry, owner string) {
+func (d *doc) content(e *object.Entry, owner doc) {
 	d.time("LastModified", e.Modified)
 	d.etag(e.ETag)
 	d.some("ChecksumAlgorithm", e.Checksum)
 	d.int("Size", e.Size)
-	if owner != "" {
-		d.owner("Owner", owner)
-	}
+	d.b = append(d.b, owner.b...)
 	d.text("StorageClass", e.Class)
 }
 

@@ -155,8 +155,9 @@ func (c *call) listVersions() error {
 			d.some("NextVersionIdMarker", page.NextVersion)
 		}
 		l.head(d, page.Truncated)
+		l.owner.owner("Owner", string(c.bucket.Owner))
 		for i := range page.Versions {
-			d.version(&page.Versions[i], string(c.bucket.Owner))
+			d.version(&page.Versions[i], l.owner)
 		}
 		d.prefixes(page.Prefixes)
 		d.close("ListVersionsResult")
@@ -164,7 +165,7 @@ func (c *call) listVersions() error {
 }
 
 // version adds an entry of a listing of versions.
-func (d *doc) version(v *object.VersionEntry, owner string) {
+func (d *doc) version(v *object.VersionEntry, owner doc) {
 	name := "Version"
 	if v.Marker {
 		name = "DeleteMarker"
@@ -175,7 +176,7 @@ func (d *doc) version(v *object.VersionEntry, owner string) {
 	d.bool("IsLatest", v.Latest)
 	if v.Marker {
 		d.time("LastModified", v.Modified)
-		d.owner("Owner", owner)
+		d.b = append(d.b, owner.b...)
 	} else {
 		d.content(&v.Entry, owner)
 	}

@@ -9,7 +9,6 @@ import (
 const (
 	xmlHead      = `<?xml version="1.0" encoding="UTF-8"?>` + "\n"
 	xmlNamespace = "http://s3.amazonaws.com/doc/2006-03-01/"
-	xmlTime      = "2006-01-02T15:04:05.000Z" // of whole seconds
 )
 
 // doc builds an XML document by appending; element names are literals of this package. The zero value is
@@ -91,7 +90,8 @@ func (d *doc) bool(name string, value bool) {
 // time adds an element with a time in whole seconds, as HTTP's headers show it: tools compare the two.
 func (d *doc) time(name string, value time.Time) {
 	d.open(name)
-	d.b = value.UTC().Truncate(time.Second).AppendFormat(d.b, xmlTime)
+	d.b = value.UTC().AppendFormat(d.b, time.RFC3339) // several times faster than any other layout
+	d.b = append(d.b[:len(d.b)-len("Z")], ".000Z"...)
 	d.close(name)
 }
 
@@ -117,6 +117,11 @@ func appendText(dst []byte, s string) []byte { return appendChars(dst, s, false)
 // appendChars appends character data. Characters that XML 1.0 does not allow become references if exact, else
 // U+FFFD.
 func appendChars(dst []byte, s string, exact bool) []byte {
+	plain := 0
+	for plain < len(s) && isPlain[s[plain]] {
+		plain++
+	}
+	dst, s = append(dst, s[:plain]...), s[plain:]
 	for i, r := range s {
 		switch {
 		case r == '&':
@@ -137,6 +142,14 @@ func appendChars(dst []byte, s string, exact bool) []byte {
 	}
 	return dst
 }
+
+// isPlain tells the bytes that stand for themselves in character data.
+var isPlain = func() (is [256]bool) {
+	for c := ' '; c < utf8.RuneSelf; c++ {
+		is[c] = c != '&' && c != '<' && c != '>'
+	}
+	return is
+}()
 
 // inXML reports whether XML 1.0 has a character.
 func inXML(r rune) bool {

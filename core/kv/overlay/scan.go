@@ -8,7 +8,7 @@ import (
 
 // Ascend implements kv.Reader. It merges the keys of base and layer; the layer wins.
 func (r merged) Ascend(start, end []byte, f func(key, value []byte) bool) {
-	if r.layer.Len() == 0 {
+	if !r.layer.any(start, end) {
 		r.base.Ascend(start, end, f)
 		return
 	}
@@ -18,6 +18,15 @@ func (r merged) Ascend(start, end []byte, f func(key, value []byte) bool) {
 	m.inRange = func(key []byte) bool { return end == nil || bytes.Compare(key, end) < 0 }
 	m.before = func(a, b []byte) int { return bytes.Compare(a, b) }
 	m.run(func(visit func(key, value []byte) bool) { r.base.Ascend(start, end, visit) })
+}
+
+// any reports whether the layer has a write in [start, end).
+func (l *Layer) any(start, end []byte) (found bool) {
+	l.tree.Ascend(Write{Key: start}, func(w Write) bool {
+		found = end == nil || bytes.Compare(w.Key, end) < 0
+		return false
+	})
+	return found
 }
 
 // Descend implements kv.Reader, as Ascend does.

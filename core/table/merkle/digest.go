@@ -3,6 +3,7 @@ package merkle
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/zeebo/blake3"
 )
@@ -34,12 +35,7 @@ func OfRow(key, row []byte, lacks bool) Digest {
 	if lacks {
 		head[8] = 1
 	}
-	h := blake3.New()
-	h.Write(head[:])
-	h.Write(key)
-	h.Write(row)
-	var sum [16]byte
-	h.Digest().Read(sum[:])
+	sum := blake3.Sum256(slices.Concat(head[:], key, row)) // a Hasher has 10 KB to clear
 	return Digest{Rows: 1, Sum: [2]uint64{binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])}}
 }
 

@@ -35,16 +35,24 @@ func Pick(dst, encoded []byte, keep []Field) ([]byte, error) {
 // PickUint returns the unsigned integer in an encoded struct at a path of fields. It returns 0 if there is
 // none, or a value of another type.
 func PickUint(encoded []byte, path ...uint64) uint64 {
+	if major, n, _, ok := cborHead(PickAt(encoded, path...)); ok && major == cborUint {
+		return n
+	}
+	return 0
+}
+
+// PickAt returns an encoded struct from the value at a path of fields on, nil if there is none.
+func PickAt(encoded []byte, path ...uint64) []byte {
 	for _, key := range path {
 		major, n, rest, ok := cborHead(encoded)
 		if !ok || major != cborMap {
-			return 0
+			return nil
 		}
 		encoded = nil
 		for ; ok && n > 0 && encoded == nil; n-- {
 			var k, kind uint64
 			if kind, k, rest, ok = cborHead(rest); !ok || kind != cborUint {
-				return 0
+				return nil
 			}
 			if k == key {
 				encoded = rest
@@ -53,10 +61,44 @@ func PickUint(encoded []byte, path ...uint64) uint64 {
 			rest, ok = cborSkip(rest, codec.DepthMax)
 		}
 	}
-	if major, n, _, ok := cborHead(encoded); ok && major == cborUint {
-		return n
+	return encoded
+}
+
+// PickFields sets fields[k] to the encoding of field k of an encoded struct, as a slice of it. It ignores
+// greater keys.
+//
+// Errors: ErrMalformedRow.
+func PickFields(fields [][]byte, encoded []byte) error {
+	major, n, rest, ok := cborHead(encoded)
+	for ok = ok && major == cborMap; ok && n > 0; n-- {
+		kind, key, value, isHead := cborHead(rest)
+		rest, ok = cborSkip(value, codec.DepthMax)
+		if ok = ok && isHead && kind == cborUint; ok && key < uint64(len(fields)) {
+			fields[key] = value[:len(value)-len(rest)]
+		}
 	}
-	return 0
+	if !ok {
+		return fmt.Errorf("fields of %d bytes, stopped %d before the end: %w", len(encoded), len(rest),
+			ErrMalformedRow)
+	}
+	return nil
+}
+
+// PickBytes is PickUint for bytes or text. It returns a slice of encoded.
+func PickBytes(encoded []byte, path ...uint64) []byte {
+	major, n, rest, ok := cborHead(PickAt(encoded, path...))
+	if !ok || major != cborBytes && major != cborText || n > uint64(len(rest)) {
+		return nil
+	}
+	return rest[:n:n]
+}
+
+// PickFirst returns an encoded list from its first element on, nil if it has none.
+func PickFirst(encoded []byte) []byte {
+	if major, n, rest, ok := cborHead(encoded); ok && major == cborArray && n > 0 {
+		return rest
+	}
+	return nil
 }
 
 func pick(dst, b []byte, keep []Field) (out, rest []byte, ok bool) {
@@ -137,8 +179,30 @@ func cborHead(b []byte) (major, n uint64, rest []byte, ok bool) {
 	return major, n, rest[w:], true
 }
 
+// cborLen has the length of each item whose first byte tells it: numbers, and short bytes and texts. It has 0
+// for others. Most fields of a row are such items.
+var cborLen = func() (lengths [256]uint8) {
+	for first := range lengths {
+		item := [9]byte{byte(first)}
+		major, n, rest, ok := cborHead(item[:])
+		switch head := uint8(len(item) - len(rest)); {
+		case !ok || major == cborArray || major == cborMap || major == cborTag:
+		case major != cborBytes && major != cborText:
+			lengths[first] = head
+		case head == 1:
+			lengths[first] = head + uint8(n)
+		}
+	}
+	return lengths
+}()
+
 // cborSkip skips one item that nests at most depth deep.
 func cborSkip(b []byte, depth int) (rest []byte, ok bool) {
+	if len(b) > 0 && depth >= 0 {
+		if n := int(cborLen[b[0]]); 0 < n && n <= len(b) {
+			return b[n:], true
+		}
+	}
 	major, n, rest, ok := cborHead(b)
 	if !ok || depth < 0 {
 		return b, false
