@@ -78,7 +78,9 @@ func storePath(n *cluster.Node) string { return filepath.Join(n.Data, "metadata.
 func withStore(n *cluster.Node, f func(kv.Store) error) error {
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(time.Minute)
-	store, err := bolt.Open(env, storePath(n), bolt.DefaultOptions())
+	opts := bolt.DefaultOptions()
+	opts.Fsync = false // the node syncs the file when it starts
+	store, err := bolt.Open(env, storePath(n), opts)
 	if err != nil {
 		return err
 	}

@@ -3,8 +3,8 @@
 //
 //	go run ./bench/scale -granary bin/granary -objects 50000,500000,5000000
 //
-// Between two measurements it stops the nodes, and writes rows into their stores in sorted batches. That is a
-// hundred times cheaper than PUTs. It prints Markdown, and fails if a node needs too much memory.
+// Between two measurements it stops the nodes, and writes rows into their stores in sorted batches. That is
+// much cheaper than PUTs. It prints Markdown, and fails if a node needs too much memory.
 package main
 
 import (

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 	"time"
 
@@ -66,6 +67,7 @@ func (b *bench) send(ctx context.Context, loads ...load) error {
 			return fmt.Errorf("%s: %w", l.name, err)
 		}
 		b.record(l.name+", CPU ms", report.Millis(cpu)/float64(l.count))
+		fmt.Fprintf(os.Stderr, "  most memory of a node so far: %d MB\n", b.memory/1e6)
 	}
 	return nil
 }
