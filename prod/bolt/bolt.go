@@ -46,7 +46,7 @@ type Options struct {
 
 // DefaultOptions returns what a daemon should use.
 func DefaultOptions() Options {
-	return Options{Fsync: true, FillPercent: 80, CheckpointBytes: 8 << 20, LockTimeout: time.Second}
+	return Options{Fsync: true, FillPercent: 80, CheckpointBytes: 6 << 20, LockTimeout: time.Second}
 }
 
 // mapBytes is the address space reserved for the file, which costs no memory; four times the size of a large
@@ -96,7 +96,7 @@ type Store struct {
 // Open opens the store in the file at path, and the log beside it. It creates missing files.
 //
 // Errors: kv.ErrFailed if a file is damaged; an error that says so if another process uses them. Cost: some
-// syncs; after a crash also the writes of the last minute, 16 MiB at most.
+// syncs; after a crash also the writes of the last minute, 12 MiB at most.
 func Open(env rt.Env, path string, opts Options) (*Store, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, err
