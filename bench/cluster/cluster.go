@@ -291,6 +291,18 @@ func (c *Cluster) WaitConnected(ctx context.Context) error {
 	return nil
 }
 
+// WaitStable waits until the migration to the last layout has ended at all nodes.
+func (c *Cluster) WaitStable(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, stableTimeout)
+	defer cancel()
+	for _, n := range c.Nodes {
+		if err := Poll(ctx, time.Second, func() error { return n.stable(ctx) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // MakeKey waits until the cluster is ready and creates a key that may create buckets.
 func (c *Cluster) MakeKey(ctx context.Context) error {
 	if err := c.WaitReady(ctx); err != nil {

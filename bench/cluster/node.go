@@ -19,8 +19,9 @@ import (
 
 // Time limits of a node.
 const (
-	readyTimeout = 30 * time.Second
-	stopTimeout  = 40 * time.Second // the binary itself takes 30 s at most
+	readyTimeout  = 30 * time.Second
+	stableTimeout = 3 * time.Minute  // of a migration without data
+	stopTimeout   = 40 * time.Second // the binary itself takes 30 s at most
 )
 
 // Node is a granary process and its data. It belongs to one goroutine.
@@ -222,6 +223,15 @@ func (n *Node) connected(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// stable returns nil if the node knows of no migration from one layout to the next.
+func (n *Node) stable(ctx context.Context) error {
+	code, text, err := n.admin(ctx, "/v1/status", 1<<20)
+	if err == nil && (code != http.StatusOK || strings.Contains(text, `"layout_change"`)) {
+		err = fmt.Errorf("the layout is not stable at %s: status %d: %s", n.Name, code, text)
+	}
+	return err
 }
 
 // Metrics returns the node's metrics in the text format of Prometheus.

@@ -59,7 +59,10 @@ func (r *run) build(ctx context.Context, s scene, folder string) (_ *world, err 
 			Prefix: []string{r.wan, "exec", "-name", name, p.Name, "--"}})
 	}
 	w.cluster, err = cluster.At(ctx, cluster.Options{Binary: r.granary, Folder: folder}, places)
-	return w, err
+	if err != nil {
+		return nil, err
+	}
+	return w, w.cluster.WaitStable(ctx)
 }
 
 // route starts the network as a child process that ends with this one, and waits until it is up.
