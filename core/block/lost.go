@@ -275,7 +275,7 @@ func (s *Store) handleMarkLost(ctx context.Context, _ rt.NodeID, req *markLostRe
 		if err := tx.ApplyRows(req.Rows[i : i+1]); err != nil {
 			return err
 		}
-		return s.rows.updateMarkedLost(tx, hashes[i])
+		return s.rows.updateMarkedLost(tx, table.Address{PK: hashes[i][:]})
 	})
 }
 

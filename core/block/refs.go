@@ -121,16 +121,12 @@ func (r *Rows) onRepair(tx *table.Tx, at table.Address, is *refRow) error {
 // block leaves the repair queue, and enters the delete queue if it is present.
 func (r *Rows) referenceGone(tx *table.Tx, at table.Address) error {
 	h, w := Hash(at.PK), tx.Records()
-	// References are often deleted in order. A search from the first one would pass all those, each time.
-	live, err := r.liveIn(&tx.Reader, at.Sort, nil)
-	if err == nil && !live {
-		live, err = r.liveIn(&tx.Reader, nil, at.Sort)
-	}
+	live, err := r.anyRef(&tx.Reader, at.Sort, refRow.live)
 	if err != nil {
 		return err
 	}
 	if live {
-		return r.updateMarkedLost(tx, h)
+		return r.updateMarkedLost(tx, at)
 	}
 	if was, _ := unqueueRepair(w, h); was {
 		tx.After(r.store.resync.dequeued)
@@ -159,7 +155,7 @@ func (r *Rows) onMerge(tx *table.Tx, at table.Address, old *refRow, _, joined re
 		if old == nil && queueRepair(w, h, reasonNew) {
 			tx.After(r.store.resync.enqueued)
 		}
-		return r.updateMarkedLost(tx, h)
+		return r.updateMarkedLost(tx, at)
 	}
 	return nil
 }
@@ -172,20 +168,17 @@ func (r refRow) clearLost() refRow {
 
 // updateMarkedLost updates the block's entry in the repair queue: it is marked lost if all its live
 // references are.
-func (r *Rows) updateMarkedLost(tx *table.Tx, h Hash) error {
+func (r *Rows) updateMarkedLost(tx *table.Tx, at table.Address) error {
+	h := Hash(at.PK)
 	why, needed := repairReason(tx.Records(), h)
 	if !needed {
 		return nil
 	}
-	lost := true
-	err := r.refs.Scan(&tx.Reader, nil, nil, func(_ []byte, v refRow) bool {
-		lost = !v.live() || v.lost()
-		return lost
-	})
+	wanted, err := r.anyRef(&tx.Reader, at.Sort, func(v refRow) bool { return v.live() && !v.lost() })
 	if err != nil {
 		return err
 	}
-	if lost != (why == reasonMarkedLost) {
+	if lost := !wanted; lost != (why == reasonMarkedLost) {
 		setMarkedLost(tx.Records(), h, lost)
 		tx.After(r.store.resync.job.Wake)
 	}
@@ -207,15 +200,19 @@ func (r *Rows) clearLostRows(at kv.Reader, h Hash) (rows []table.Row, err error)
 }
 
 // live reports whether the block whose rows r reads has a live reference.
-func (r *Rows) live(rows *table.Reader) (bool, error) { return r.liveIn(rows, nil, nil) }
+func (r *Rows) live(rows *table.Reader) (bool, error) { return r.anyRef(rows, nil, refRow.live) }
 
-// liveIn is live for the owners in [start, end).
-func (r *Rows) liveIn(rows *table.Reader, start, end []byte) (live bool, err error) {
-	err = r.refs.Scan(rows, start, end, func(_ []byte, v refRow) bool {
-		live = v.live()
-		return !live
-	})
-	return live, err
+// anyRef reports whether a reference to a block matches. The search begins at an owner, and wraps around.
+// References often change in order: a search from the first one would pass all changed ones, each time.
+func (r *Rows) anyRef(rows *table.Reader, from []byte, matches func(refRow) bool) (found bool, err error) {
+	visit := func(_ []byte, v refRow) bool {
+		found = matches(v)
+		return !found
+	}
+	if err = r.refs.Scan(rows, from, nil, visit); err == nil && !found && from != nil {
+		err = r.refs.Scan(rows, nil, from, visit)
+	}
+	return found, err
 }
 
 // deleted is the row that marks an owner's reference deleted, whether the reference is known or not.

@@ -78,6 +78,7 @@ func (q *releases) step(ctx context.Context) (rest time.Duration, err error) {
 	for h := range slices.Chunk(o.hashes, hashLen) {
 		hashes = append(hashes, block.Hash(h))
 	}
+	hashes = slices.Compact(hashes) // a run of equal blocks has one reference
 	if err = q.s.blocks.Release(ctx, o.owner, hashes); err == nil {
 		q.s.env.Count("object_reclaimed_total", 1)
 		q.s.env.Sometimes("a replaced version was reclaimed", true)

@@ -20,7 +20,7 @@ const (
 )
 
 // hugeObject is made of copies of one part: a first block, and then another one again and again. The two
-// blocks are stored and hashed once. Each part has its own row, block list and references.
+// blocks are uploaded once. Each part has its own row, block list and references.
 type hugeObject struct {
 	*uploadTest
 	first, other []byte
@@ -70,6 +70,7 @@ func liveHuge(t testing.TB, parts int) {
 
 	step("deletion", func(ctx context.Context, s *Store) error { return s.Delete(ctx, testBucket, o.k) })
 	c.settle()
+	c.run(time.Duration(2*parts) * roundTrip) // references go one after another
 	for _, n := range c.nodes {
 		n.wantsLists(1)
 	}
