@@ -58,9 +58,9 @@ func (b *bench) reportRatios(ctx context.Context, other *bench, rounds int, out 
 		return err
 	}
 	text := fmt.Sprintf("# This build and %s\n\nWritten by `go run ./bench/load -%s FILE -time %v`. %s.\n\n"+
-		"The other binary is %s.\nBoth sync what they acknowledge. They had turns in %d rounds; the numbers are "+
-		"medians of the rounds.\nBelow a ratio of 1 this build is better.\n\n%s", title, name, b.perCell,
-		b.results.machine, version, rounds, ratios(other.results.rows, b.results.rows))
+		"The other binary is %s.\nBoth sync what they acknowledge. They had turns in %d rounds; the "+
+		"numbers are medians of the rounds.\nBelow a ratio of 1 this build is better.\n\n%s", title, name,
+		b.perCell, b.results.machine, version, rounds, ratios(other.results.rows, b.results.rows))
 	fmt.Print("\n", text)
 	if out == "" {
 		return nil

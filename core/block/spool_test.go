@@ -177,7 +177,8 @@ func TestNoSpool(t *testing.T) {
 // them has a buffer. One alone gets a quarter.
 func TestReadAheadIsBounded(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		s := &Store{ahead: rt.NewSemaphore(env, aheadMax), reading: newPool(env, env.NewPool(), "reading", readingMax)}
+		s := &Store{ahead: rt.NewSemaphore(env, aheadMax),
+			reading: newPool(env, env.NewPool(), "reading", readingMax)}
 		reserve := func(downloads int) (n int) {
 			for range downloads {
 				for own := 0; s.TryAhead(own); own++ {

@@ -33,7 +33,7 @@ func TestRestoredStoreIsGuarded(t *testing.T) {
 		t.Fatalf("guard %+v, want %+v", was, want)
 	}
 	m.env.Kill()
-	m.store = []byte("restored")
+	m.store, w.stay = []byte("restored"), true // else the test's machine would call itself in sync at once
 	for _, o := range w.machines {
 		if err := w.net.Model().Isolate(o.name); err != nil {
 			t.Fatal(err)
