@@ -44,7 +44,8 @@ type rank uint8
 
 const (
 	rankUnknown          rank = 0    // not asked yet
-	rankMany             rank = 0xfc // that many copies, or more
+	rankMany             rank = 0xfb // that many copies, or more
+	rankNoRoom           rank = 0xfc // a replica holds it, but this node is at its capacity
 	rankConfirmedMissing rank = 0xfd // every other replica has answered that it does not hold it
 	rankMarkedLost       rank = 0xfe // no reachable replica holds it, and it is marked lost
 	rankUnavailable      rank = 0xff // no reachable replica holds it, and some did not answer

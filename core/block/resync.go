@@ -68,7 +68,8 @@ func (q *resync) step(ctx context.Context) (rest time.Duration, err error) {
 	}
 	if now < q.retryAt {
 		lost, err := q.s.Unavailable()
-		return q.retryAt - now, cmp.Or(err, unavailable(lost, n-lost))
+		noRoom, failed := q.s.countRank(rankNoRoom)
+		return q.retryAt - now, cmp.Or(err, failed, unavailable(lost, noRoom, n-lost-noRoom))
 	}
 	if q.fetched.Swap(0) > 0 {
 		q.wait = 0
@@ -112,19 +113,22 @@ func (q *resync) work(ctx context.Context) (busy bool, err error) {
 	return busy || len(batch) > 0, err
 }
 
-// unavailable is the state of the job while no reachable replica has some blocks.
-func unavailable(lost, markedLost int64) error {
+// unavailable is the state of the job while some blocks cannot be fetched.
+func unavailable(lost, noRoom, markedLost int64) error {
 	if lost > 0 {
 		return fmt.Errorf("%d blocks are on no replica that answers; granary block lost lists them",
 			lost)
 	}
+	if noRoom > 0 {
+		return fmt.Errorf("%d blocks do not fit into the capacity of the node: see granary usage", noRoom)
+	}
 	return fmt.Errorf("%d blocks are marked lost; a copy that turns up is fetched", markedLost)
 }
 
-// retry resets the rank of blocks that no replica held to unknown.
+// retry resets the rank of blocks that no replica held, or that did not fit, to unknown.
 func (q *resync) retry(ctx context.Context) error {
 	for {
-		page, err := q.s.ranked(rankConfirmedMissing, rankUnavailable, haveMax)
+		page, err := q.s.ranked(rankNoRoom, rankUnavailable, haveMax)
 		if err != nil || len(page) == 0 {
 			return err
 		}
@@ -150,7 +154,7 @@ func (q *resync) survey(ctx context.Context, page []Hash) error {
 	err = q.s.tables.Change(ctx, func(rows func([]byte) *table.Tx) error {
 		for i, h := range page {
 			tx := rows(h[:])
-			if copies[i] > 0 {
+			if copies[i] > 0 && q.s.fits(tx.Records(), h) {
 				rerank(tx.Records(), h, min(rank(copies[i]), rankMany))
 				continue
 			}
@@ -158,7 +162,9 @@ func (q *resync) survey(ctx context.Context, page []Hash) error {
 			if err != nil {
 				return err
 			}
-			if live && silent[i] {
+			if live && copies[i] > 0 {
+				rerank(tx.Records(), h, rankNoRoom)
+			} else if live && silent[i] {
 				rerank(tx.Records(), h, rankUnavailable)
 			} else if live {
 				q.s.env.Sometimes("every replica lacks a block", true)
@@ -182,6 +188,9 @@ func (q *resync) fetch(ctx context.Context, h Hash) error {
 	s := q.s
 	if needed, err := s.needsRepair(h); err != nil || !needed {
 		return errors.Join(err, s.withHash(ctx, h, func() error { return s.unqueueNeedless(ctx, h) }))
+	}
+	if full, err := s.postpone(ctx, h); full || err != nil {
+		return err
 	}
 	view, err := s.topology.View(layout.PrefixOf(h[:]))
 	if err != nil {
@@ -265,7 +274,7 @@ func (s *Store) restore(ctx context.Context, h Hash, stored []byte) error {
 		if needed, err := s.needsRepair(h); err != nil || !needed {
 			return errors.Join(err, s.unqueueNeedless(ctx, h))
 		}
-		if err := s.roomToRestore(h); err != nil {
+		if full, err := s.postpone(ctx, h); full || err != nil {
 			return err
 		}
 		if err := s.disk.Write(ctx, h, stored); err != nil {

@@ -47,31 +47,33 @@ func (s *Store) Recount(ctx context.Context) error {
 	return nil
 }
 
-// roomToRestore returns why a queued block cannot be stored. A damaged one always can: it had its room.
-func (s *Store) roomToRestore(h Hash) error {
-	full := s.room()
-	if full == nil {
-		return nil
-	}
-	return s.kv.View(func(r kv.Reader) error {
-		if why, _ := repairReason(r, h); why == reasonLost {
-			return nil
-		}
-		return full
-	})
+// fits reports whether a queued block may be stored. A damaged one always may: it had its room.
+func (s *Store) fits(r kv.Reader, h Hash) bool {
+	why, _ := repairReason(r, h)
+	return why == reasonLost || s.room() == nil
 }
 
-// Lacks reports whether Missing would count any block. It stops at the first.
-func (s *Store) Lacks(first, last layout.Prefix) (lacks bool, err error) {
+// postpone leaves a queued block to the next retry if it does not fit, and reports whether it did so.
+func (s *Store) postpone(ctx context.Context, h Hash) (full bool, err error) {
+	if err := s.kv.View(func(r kv.Reader) error { full = !s.fits(r, h); return nil }); err != nil || !full {
+		return false, err
+	}
+	return true, s.kv.Update(ctx, func(w kv.Writer) error { rerank(w, h, rankNoRoom); return nil })
+}
+
+// Lacks reports whether Missing would count any block, and whether Awaited would. It stops when both would.
+func (s *Store) Lacks(first, last layout.Prefix) (lacks, awaits bool, err error) {
 	lo, hi := repairRange(first, last)
 	err = s.kv.View(func(r kv.Reader) error {
 		r.Ascend(lo, hi, func(_, record []byte) bool {
-			lacks = rank(record[0]) != rankMarkedLost
-			return !lacks
+			if at := rank(record[0]); at != rankMarkedLost {
+				lacks, awaits = true, at != rankConfirmedMissing
+			}
+			return !awaits
 		})
 		return nil
 	})
-	return lacks, err
+	return lacks, awaits, err
 }
 
 // repairRange returns the keys of the repair queue for hash prefixes from first to last.

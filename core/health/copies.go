@@ -8,28 +8,35 @@ import (
 	"granary/core/rt"
 )
 
-// whole returns the replicas of a partition that can be reached, are in sync, and know of no missing block in
-// it. lacking says whether another one knows of some.
-func (s Survey) whole(p int) (nodes []rt.NodeID, lacking bool) {
+// split divides the replicas of a partition that can be reached and are in sync. Whole ones have told that
+// the partition is not in a list of their report.
+func (s Survey) split(p int, list func(report) []layout.Prefix) (whole, partial []rt.NodeID) {
 	parts := s.cluster.Needs.Parts
 	first, _ := layout.Partition(p).Range(len(parts))
 	for _, id := range parts[p].Read.Set.Nodes {
-		if _, lacks := slices.BinarySearch(s.reports[id].Lacking, first); lacks {
-			lacking = true
-		} else if parts[p].Read.Counts(id) {
-			nodes = append(nodes, id)
+		if !parts[p].Read.Counts(id) {
+			continue
+		}
+		if _, lacks := slices.BinarySearch(list(s.reports[id]), first); lacks || s.reports[id].failed {
+			partial = append(partial, id)
+		} else {
+			whole = append(whole, id)
 		}
 	}
-	return nodes, lacking
+	return whole, partial
 }
 
-// Status returns the state of the cluster, with what reads need because of missing blocks.
+// Status returns the state of the cluster, with what reads need because of missing blocks. A block that no
+// replica has keeps no node from stopping.
 func (s Survey) Status() membership.Status {
 	c := s.cluster
 	c.Needs.Parts = slices.Clone(c.Needs.Parts)
 	for p := range c.Needs.Parts {
-		if nodes, lacking := s.whole(p); lacking {
-			c.Needs.Parts[p].Whole = nodes
+		whole, partial := s.split(p, func(r report) []layout.Prefix { return r.Awaiting })
+		if len(whole) == 0 {
+			c.Needs.Parts[p].Partial = partial
+		} else if len(partial) > 0 {
+			c.Needs.Parts[p].Whole = whole
 		}
 	}
 	return c
@@ -41,7 +48,7 @@ func (s Survey) Copies() []int {
 	wanted := s.cluster.Layout.Params.Replicas
 	counts := make([]int, wanted+1)
 	for p := range s.cluster.Needs.Parts {
-		nodes, _ := s.whole(p)
+		nodes, _ := s.split(p, func(r report) []layout.Prefix { return r.Lacking })
 		counts[min(wanted, len(nodes))]++
 	}
 	return counts

@@ -1,6 +1,12 @@
 package health
 
-import "testing"
+import (
+	"testing"
+
+	"granary/core/layout"
+	"granary/core/layout/outage"
+	"granary/core/rt"
+)
 
 func TestGrowth(t *testing.T) {
 	const day = 24 * 60 * 60
@@ -30,5 +36,30 @@ func TestSmallDisk(t *testing.T) {
 	got := report{Blocks: 80, Metadata: 10, DiskFree: 10, Growth: 4, Counted: true}.fill(1000)
 	if want := (Fill{Capacity: 1000, Used: 90, Free: 10, Percent: 90, Days: 3, growth: 4}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
+	}
+}
+
+// A node may not stop if it may have the last copy of a block.
+func TestLastCopy(t *testing.T) {
+	ids, first := []rt.NodeID{{1}, {2}, {3}}, []layout.Prefix{0}
+	lacks, lost := report{Lacking: first, Awaiting: first}, report{Lacking: first}
+	silent := report{failed: true}
+	needs := outage.Needs{Read: outage.Quorum{Set: layout.Set{Nodes: ids, Write: 2},
+		Counts: func(rt.NodeID) bool { return true }}}
+	for name, c := range map[string]struct {
+		own, second, third report
+		may                bool
+	}{
+		"another is whole":  {report{}, report{}, lacks, true},
+		"all lack some":     {lacks, lacks, lacks, false},
+		"one does not tell": {report{}, silent, lacks, false},
+		"no replica has it": {lost, lost, lost, true},
+	} {
+		s := Survey{reports: map[rt.NodeID]report{ids[0]: c.own, ids[1]: c.second, ids[2]: c.third}}
+		s.cluster.Needs = outage.Cluster{Global: needs, Parts: []outage.Needs{needs}}
+		e := s.Status().Needs.Without(func(id rt.NodeID) bool { return id == ids[0] })
+		if e.Nothing() != c.may {
+			t.Errorf("%s: %+v", name, e)
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/codec"
 	"granary/core/kv"
+	"granary/core/layout"
 )
 
 // A node takes a sample of its use every sampleEvery, and keeps it for historyFor.
@@ -77,8 +78,8 @@ func (m *Monitor) keepHistory(ctx context.Context) error {
 // addSample stores the history with the present use. While the node copies data, its use says nothing of
 // growth. So it takes no sample then.
 func (m *Monitor) addSample(ctx context.Context, h history) (history, error) {
-	lacking, err := m.lacking()
-	if err != nil || m.migrating() || len(lacking) > 0 || !m.counted.Load() {
+	lacks, _, err := m.Blocks.Lacks(0, ^layout.Prefix(0))
+	if err != nil || m.migrating() || lacks || !m.counted.Load() {
 		return h, err
 	}
 	h = h.with(sample{m.Env.Wall().Unix(), m.used(), m.Cluster.LayoutNumber()})

@@ -8,7 +8,9 @@ package health
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -131,36 +133,42 @@ func (m *Monitor) Fill(ctx context.Context) Fill {
 	return Fill{Unknown: true}
 }
 
-// measure returns this node's report, without Lacking.
+// measure returns this node's report, without Lacking and Awaiting.
 func (m *Monitor) measure(ctx context.Context) report {
 	disk, err := m.Disk.Usage(ctx) // the status shows the error
 	return report{Blocks: m.Blocks.Used(), Metadata: m.metadata.Load(), DiskFree: disk.Free,
 		Growth: m.growth.Load(), Counted: m.counted.Load() && err == nil}
 }
 
-// lacking returns report.Lacking.
-func (m *Monitor) lacking() (list []layout.Prefix, err error) {
-	if some, err := m.Blocks.Lacks(0, ^layout.Prefix(0)); !some {
-		return nil, err
-	}
-	m.Cluster.EachView(func(first, last layout.Prefix, _ migration.View) {
-		lacks, failed := m.Blocks.Lacks(first, last)
-		if err = cmp.Or(err, failed); lacks {
-			list = append(list, first)
-		}
-	})
-	return list, err
-}
-
 func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_ *report, err error) {
 	r := m.measure(ctx)
-	r.Lacking, err = m.lacking()
+	if some, _, err := m.Blocks.Lacks(0, ^layout.Prefix(0)); !some {
+		return &r, err
+	}
+	m.Cluster.EachView(func(first, last layout.Prefix, _ migration.View) {
+		lacks, awaits, failed := m.Blocks.Lacks(first, last)
+		if err = cmp.Or(err, failed); lacks {
+			r.Lacking = append(r.Lacking, first)
+		}
+		if awaits {
+			r.Awaiting = append(r.Awaiting, first)
+		}
+	})
 	return &r, err
+}
+
+// Status returns the state of the cluster, with the blocks that nodes lack if there is a layout.
+func (m *Monitor) Status(ctx context.Context) membership.Status {
+	if s, err := m.Survey(ctx); err == nil {
+		return s.Status()
+	}
+	return m.Cluster.Status()
 }
 
 // Survey asks all nodes. Those that do not answer are unknown in the result.
 //
-// Errors: membership.ErrNoLayout, those of ctx. Cost: one round trip to each node, once in a second at most.
+// Errors: membership.ErrNoLayout, those of ctx. Cost: one round trip to each node, once in a second or when
+// a node has connected.
 func (m *Monitor) Survey(ctx context.Context) (Survey, error) {
 	c := m.Cluster.Status()
 	if c.Layout == nil || c.Removed {
@@ -170,7 +178,11 @@ func (m *Monitor) Survey(ctx context.Context) (Survey, error) {
 		return Survey{}, err
 	}
 	defer m.asking.Unlock()
-	if m.reports == nil || m.Env.Now()-m.asked >= keepFor {
+	unasked := func(n membership.NodeStatus) bool {
+		_, asked := m.reports[n.ID]
+		return n.Connected && !n.Removed && !asked
+	}
+	if slices.ContainsFunc(c.Nodes, unasked) || m.Env.Now()-m.asked >= keepFor {
 		m.reports = m.ask(c.Nodes)
 		m.asked = m.Env.Now()
 	}
@@ -182,12 +194,19 @@ func (m *Monitor) ask(nodes []membership.NodeStatus) map[rt.NodeID]report {
 	ctx, cancel := m.Env.WithTimeout(m.Env.Background(), askTimeout)
 	defer cancel()
 	reports, lock := map[rt.NodeID]report{}, m.Env.NewLock()
+	for _, n := range nodes {
+		if n.Connected && !n.Removed {
+			reports[n.ID] = report{failed: true}
+		}
+	}
 	err := rt.Each(ctx, m.Env, "health", askTasks, len(nodes), func(ctx context.Context, i int) error {
 		if !nodes[i].Connected || nodes[i].Removed {
 			return nil
 		}
 		r, err := methodReport.Call(ctx, m.Endpoint, nodes[i].ID, &struct{}{})
-		if err != nil {
+		if errors.Is(err, rpc.ErrUnknownMethod) {
+			r = &report{} // an older program cannot tell, and must not hold up its own upgrade
+		} else if err != nil {
 			return err
 		}
 		lock.Lock()

@@ -73,6 +73,10 @@ type report struct {
 	Counted bool `cbor:"5,keyasint"`
 	// Lacking has the first hash prefix of each partition of which blocks are missing, in order.
 	Lacking []layout.Prefix `cbor:"6,keyasint,omitempty"`
+	// Awaiting has those of them with a missing block that another replica may hold.
+	Awaiting []layout.Prefix `cbor:"7,keyasint,omitempty"`
+
+	failed bool // the node is connected but did not tell, so it may lack anything
 }
 
 // fill returns how full a node with a capacity is.

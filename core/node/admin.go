@@ -15,7 +15,7 @@ func (n *Node) composeAdmin(c Config) {
 	n.verifier = verify.New(verify.Config{Env: env, KV: c.KV, Identity: c.Identity, Cluster: n.cluster,
 		Buckets: n.buckets, Objects: n.objects, Blocks: n.blocks, Endpoint: n.endpoint, Jobs: n.jobs})
 	n.permits = restart.New(restart.Config{Env: env, Cluster: n.cluster, Registers: n.registers,
-		Endpoint: n.endpoint, Group: n.group, Restart: c.Restart})
+		Endpoint: n.endpoint, Group: n.group, Status: n.health.Status, Restart: c.Restart})
 }
 
 // room returns a function that says why the node can take no more data: its capacity, or what disk says if it

@@ -22,6 +22,8 @@ type Inspection struct {
 	// From is the number of the first block, counted through all parts. Max is how many are asked for.
 	From int `cbor:"5,keyasint,omitempty"`
 	Max  int `cbor:"6,keyasint,omitempty"`
+	// Latest says that plain reads return this version. They need the row of the object, too.
+	Latest bool `cbor:"7,keyasint,omitempty"`
 }
 
 // Inspected is what a replica has of a version. It is the same at all replicas.
@@ -43,8 +45,10 @@ func (s *Store) Inspect(b bucket.BucketID, q Inspection) (out Inspected, err err
 	if err != nil {
 		return out, err
 	}
+	older := func(v version) bool { return v.head().Stamp.Time().Before(time.UnixMilli(q.Modified).UTC()) }
 	err = s.tables.Local(query.PK, func(r *table.Reader) error {
-		if _, _, err := s.rows.objects.GetRow(r, []byte(q.Key)); err != nil { // plain reads need it
+		now, _, err := s.rows.objects.Get(r, []byte(q.Key))
+		if err != nil {
 			return err
 		}
 		rows, err := s.fetchVersion(r, query.Query.Args)
@@ -56,9 +60,12 @@ func (s *Store) Inspect(b bucket.BucketID, q Inspection) (out Inspected, err err
 		case err != nil:
 			return err
 		case v.ID == q.ID && v.exists():
+			if q.Latest && now.Winner.ID != q.ID && older(now.Winner) {
+				return ErrNoSuchVersion
+			}
 			out, err = s.inspectContent(r, v, q)
 			return err
-		case v.head().Stamp.Time().Before(time.UnixMilli(q.Modified).UTC()):
+		case older(v):
 			return ErrNoSuchVersion
 		}
 		return ErrReplaced

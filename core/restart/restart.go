@@ -60,6 +60,8 @@ type Config struct {
 	Registers *register.Registers
 	Endpoint  *rpc.Endpoint
 	Group     *rt.Group // of the node
+	// Status returns the state of the cluster, with what reads need because of missing blocks.
+	Status func(context.Context) membership.Status
 	// Restart has this node stopped in order, and started again. It must not wait. nil: that is not possible.
 	Restart func()
 }
@@ -79,8 +81,9 @@ var errUnchanged = errors.New("no permit is given")
 
 // Ask decides whether nodes may stop together. If they may, and reserve is true, they get permits.
 //
-// Errors: *quorum.Error. Rounds: 2.
+// Errors: *quorum.Error. Rounds: 2, and one for the status.
 func (p *Permits) Ask(ctx context.Context, nodes []rt.NodeID, reserve bool) (d Decision, err error) {
+	c := p.config.Status(ctx)
 	_, err = p.config.Registers.Change(ctx, registerKey, func(raw []byte) (_ []byte, err error) {
 		var held []permit
 		if raw != nil {
@@ -88,7 +91,7 @@ func (p *Permits) Ask(ctx context.Context, nodes []rt.NodeID, reserve bool) (d D
 				return nil, err
 			}
 		}
-		if d, held = p.decide(held, nodes); !reserve || !d.Stops.Nothing() {
+		if d, held = p.decide(c, held, nodes); !reserve || !d.Stops.Nothing() {
 			return nil, errUnchanged
 		}
 		return codec.Seal(kindPermits, 1, held)
@@ -100,8 +103,8 @@ func (p *Permits) Ask(ctx context.Context, nodes []rt.NodeID, reserve bool) (d D
 }
 
 // decide returns the decision, and all permits if nodes get theirs.
-func (p *Permits) decide(held []permit, nodes []rt.NodeID) (d Decision, next []permit) {
-	c, now := p.config.Cluster.Status(), p.config.Env.Wall()
+func (p *Permits) decide(c membership.Status, held []permit, nodes []rt.NodeID) (d Decision, next []permit) {
+	now := p.config.Env.Wall()
 	for _, other := range held {
 		if other.holds(c, now) && !slices.Contains(nodes, other.Node) {
 			d.Others, next = append(d.Others, other.Node), append(next, other)

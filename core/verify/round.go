@@ -67,8 +67,8 @@ func (w *walk) nextBatch() (batch []*pending) {
 // judgeRows counts the copies of an object's rows, and returns the blocks that they name.
 func (w *walk) judgeRows(ctx context.Context, o *pending, copies []inspected) []block.Hash {
 	content, found := majority(copies)
-	if slices.ContainsFunc(copies, func(c inspected) bool { return c.State == replaced }) ||
-		!found && w.deleted(ctx, o) {
+	newer := slices.ContainsFunc(copies, func(c inspected) bool { return c.State == replaced })
+	if (newer || !found) && w.gone(ctx, o) {
 		o.changed, o.done = true, true
 		return nil
 	}
@@ -103,10 +103,12 @@ func majority(copies []inspected) (content object.Inspected, found bool) {
 	return content, most > 0
 }
 
-// deleted reports whether a quorum knows nothing of an object any more: not even its tombstone is left.
-func (w *walk) deleted(ctx context.Context, o *pending) bool {
-	_, err := w.Objects.Head(ctx, w.At.ID, o.Key, o.Version)
-	return errors.Is(err, object.ErrNoSuchVersion)
+// gone reports whether a quorum read finds an object replaced or deleted. One replica cannot tell: it may
+// hold a write that failed.
+func (w *walk) gone(ctx context.Context, o *pending) bool {
+	now, err := w.Objects.Head(ctx, w.At.ID, o.Key, o.Version)
+	return err == nil && now.Version != o.ID || errors.Is(err, object.ErrNoSuchVersion) ||
+		errors.As(err, new(*object.DeleteMarker))
 }
 
 // readBlocks has all replicas read blocks, and counts the copies for the object of each.
@@ -148,7 +150,7 @@ func (w *walk) judge(o *pending, copies []inspected) {
 		switch faults := w.Report.faultsOf(w.Cluster.Describe(c.node)); c.State {
 		case damaged:
 			faults.Damaged++
-		case missing:
+		case missing, replaced:
 			faults.Missing++
 		default:
 			faults.Unanswered++

@@ -140,7 +140,7 @@ func (w *walk) list(ctx context.Context) error {
 			continue
 		}
 		o := &pending{least: Redundancy{w.Report.Wanted, w.Report.Wanted}, Inspection: object.Inspection{
-			Key: v.Key, Version: v.Version, ID: v.ID, Modified: v.Modified.UnixMilli()}}
+			Key: v.Key, Version: v.Version, ID: v.ID, Modified: v.Modified.UnixMilli(), Latest: v.Latest}}
 		if v.Size > object.InlineMax {
 			o.blocks = int((v.Size + block.SizeMax - 1) / block.SizeMax)
 		}

@@ -61,15 +61,50 @@ func TestCapacityIsALimit(t *testing.T) {
 	c.store("large", size)
 }
 
+// shrink gives a machine the capacity of a megabyte.
+func (c *client) shrink(m *Machine) {
+	number := m.Node.Cluster().LayoutNumber()
+	for i := range uint64(2) { // twice, so that the former capacity does not hold for a while
+		c.ok(c.w.stage(m, m, 1_000_000+int64(i)))
+		c.ok(c.w.apply(m))
+		c.w.mustSettle(c.t, number+i)
+	}
+}
+
+// A full node repairs its damaged blocks and rows, however many new blocks wait for room.
+func TestRepairAtCapacity(t *testing.T) {
+	w, c := withBucket(t, threeSites(2))
+	small := w.Machines[2]
+	c.shrink(small)
+	c.store("a-inline", 100)
+	damaged := c.store("block", padding)
+	c.store("filler", 1_040_000)
+	w.mustRun(t, 5*time.Second)
+	for i := range 100 {
+		c.store(fmt.Sprint("new", i), manySize)
+	}
+	small.Disk.FlipBit(damaged, 9)
+	draws := []uint64{0, 300}
+	small.kv.FlipBitFrom(small.rowsOf(table.Content)[0],
+		func() (n uint64) { n, draws = draws[0], draws[1:]; return })
+	for _, want := range []int{2, 0} {
+		r := c.verify(`{"full":true}`)
+		if len(r.Nodes) != 1 || int(r.Nodes[0].Damaged) != want || r.Nodes[0].Missing != 100 {
+			t.Fatalf("%+v, want %d damaged and 100 missing", r.Nodes, want)
+		}
+		w.mustRun(t, time.Minute)
+	}
+	c.ok(w.stage(small, small, 1<<30))
+	c.ok(w.apply(small))
+	w.mustRun(t, 3*time.Minute)
+	c.finds(c.verify(`{"full":true}`), "intact, 103 with 3 in 3")
+}
+
 // A small node takes no more than its capacity by repairs either. The partitions that it lacks are counted.
 func TestSmallNodeStaysBehind(t *testing.T) {
 	w, c := withBucket(t, threeSites(2))
-	small, number := w.Machines[2], w.Machines[0].Node.Cluster().LayoutNumber()
-	for i := range uint64(2) { // twice, so that the former capacity does not hold for a while
-		c.ok(w.stage(small, small, 1_000_000+int64(i)))
-		c.ok(w.apply(small))
-		w.mustSettle(t, number+i)
-	}
+	small := w.Machines[2]
+	c.shrink(small)
 	for i := range 5 {
 		w.mustRun(t, 3*time.Second)
 		c.store(fmt.Sprint(i), 500_000)

@@ -19,6 +19,7 @@ import (
 	"granary/core/block"
 	"granary/core/bucket"
 	"granary/core/migration/mover"
+	"granary/core/node"
 	"granary/core/table"
 	"granary/core/table/repair"
 	"granary/core/verify"
@@ -292,5 +293,61 @@ func TestReportIsSigned(t *testing.T) {
 	changed := bytes.Replace(raw, []byte(`"sites": 3`), []byte(`"sites": 4`), 1)
 	if _, err := verify.Parse(changed); !errors.Is(err, verify.ErrSignature) {
 		t.Errorf("changed: %v", err)
+	}
+}
+
+// A write that failed, and is on one replica, does not exempt the object.
+func TestVerifyAfterFailedWrite(t *testing.T) {
+	o := threeSites(7)
+	far := netsim.Path{Delay: 50 * time.Millisecond} // so that quorum reads do not see that write
+	o.Topology.Links = []netsim.Link{{From: "c", To: "a", Path: far}}
+	w, c := withBucket(t, o)
+	c.shrink(w.Machines[0])
+	c.shrink(w.Machines[1])
+	c.store("k", 10)
+	c.store("filler", 1_040_000)
+	w.mustRun(t, 5*time.Second)
+	c.from(2).do("PUT", "/photos/k", []byte("only c1 has room"))
+	c.finds(c.verify(`{"full":true}`), "degraded, 1 with 3 in 3, 1 with 2 in 2",
+		"c1: 0 damaged, 1 missing, 0 unanswered", "k: 2")
+}
+
+// The row of the latest version is no copy without that of the object.
+func TestVerifyNeedsObjectRow(t *testing.T) {
+	w, c := withBucket(t, threeSites(8))
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	c.store("k", 10)
+	w.mustRun(t, time.Minute)
+	m := w.Machines[2]
+	key := m.rowsOf(table.Object)[0]
+	w.within(t, func(ctx context.Context) error {
+		return w.On(ctx, m, func(ctx context.Context, n *node.Node) error {
+			return n.Tables().Change(ctx, func(rows func([]byte) *table.Tx) error {
+				rows(key).Records().Delete(key)
+				return nil
+			})
+		})
+	})
+	c.finds(c.verify(`{"full":true}`), "degraded, 1 with 2 in 2", "c1: 0 damaged, 1 missing, 0 unanswered",
+		"k: 2")
+}
+
+// Of the two nodes that have a block, only one gets a permit to stop, although the quorums allow both.
+func TestPermitsKeepLastCopy(t *testing.T) {
+	o := Default(9, netsim.Regular("near", 5, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
+	o.Replicas = 5
+	w, c := withBucket(t, o)
+	h := c.store("k", padding)
+	w.mustRun(t, 5*time.Second)
+	for _, m := range w.Machines[2:] {
+		m.Node.Jobs().Find(block.ResyncJob).Pause()
+		m.Disk.FlipBit(h, 1)
+	}
+	c.verify("")
+	w.mustRun(t, 5*time.Second)
+	for i, want := range []bool{true, false, true} {
+		if s := answerOf[admin.StopCheck](c.from(i), "POST", "/v1/stop-check", ""); s.May != want {
+			t.Errorf("node %d: %+v", i, s)
+		}
 	}
 }

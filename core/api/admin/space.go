@@ -52,8 +52,8 @@ func (h *Handler) survey(ctx context.Context) (health.Survey, error) {
 
 // surveyed returns the state of the cluster, with the blocks that nodes lack if that is known.
 func (h *Handler) surveyed(ctx context.Context) membership.Status {
-	if s, err := h.survey(ctx); err == nil {
-		return s.Status()
+	if h.Health != nil {
+		return h.Health.Status(ctx)
 	}
 	return h.Cluster.Status()
 }

@@ -125,7 +125,8 @@ func until(c membership.Status, lost func(rt.NodeID) bool) string {
 	wait(namesWhere(c, func(n membership.NodeStatus) bool {
 		return stores(n) && n.Disks.Full()
 	}), " has room on its disks", " have room on their disks")
-	if slices.ContainsFunc(c.Needs.Parts, func(n outage.Needs) bool { return len(n.Whole) > 0 }) {
+	lacks := func(n outage.Needs) bool { return len(n.Whole)+len(n.Partial) > 0 }
+	if slices.ContainsFunc(c.Needs.Parts, lacks) {
 		list = append(list, "missing blocks are fetched")
 	}
 	if c.Change != nil {

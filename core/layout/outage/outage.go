@@ -28,6 +28,8 @@ type Needs struct {
 	Write []Quorum
 	// Whole are the replicas that have all blocks, if others lack some. Reads need one of them, too.
 	Whole []rt.NodeID
+	// Partial are the replicas if none is whole. Each may have the only copy of a block, so reads need all.
+	Partial []rt.NodeID
 }
 
 func (n Needs) writable(lost func(rt.NodeID) bool) bool {
@@ -107,7 +109,8 @@ func (c Cluster) everything() Effect { return Effect{len(c.Parts), len(c.Parts),
 
 // effect is that on one partition.
 func (n Needs) effect(lost func(rt.NodeID) bool) (e Effect) {
-	if !n.Read.met(lost) || len(n.Whole) > 0 && layout.Count(n.Whole, lost) == len(n.Whole) {
+	if !n.Read.met(lost) || len(n.Whole) > 0 && layout.Count(n.Whole, lost) == len(n.Whole) ||
+		slices.ContainsFunc(n.Partial, lost) {
 		e.Reads = 1
 	}
 	if !n.writable(lost) {
