@@ -5,6 +5,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/prod/config"
+	"granary/prod/daemon"
 )
 
 // fromDev makes a --dev store the first node of a cluster.
@@ -23,8 +24,10 @@ func (c initCmd) fromDev(a *app, loaded *config.Loaded) error {
 		if err := server.call(a.ctx, "POST", "/v1/layout/assign", role, nil); err != nil {
 			return s, err
 		}
-		err = errors.Join(a.keep(loaded),
-			server.call(a.ctx, "POST", "/v1/layout/apply", nil, nil),
+		if err := server.call(a.ctx, "POST", "/v1/layout/apply", nil, nil); err != nil {
+			return s, errors.Join(err, server.call(a.ctx, "POST", "/v1/layout/revert", nil, nil))
+		}
+		err = errors.Join(a.keep(loaded), daemon.LeaveDev(loaded.Config.Data.Folder),
 			server.call(a.ctx, "GET", "/v1/status", nil, &s))
 		if err != nil || a.JSON {
 			return s, err

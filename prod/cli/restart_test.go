@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"granary/core/api/admin"
@@ -84,4 +85,28 @@ func TestNextStepAfterJoin(t *testing.T) {
 			t.Errorf("%v: %s; want %s", err, &said, want)
 		}
 	}
+}
+
+// TestDevStoreStays: a --dev store refuses a restart, and is still one after an init that was refused.
+func TestDevStoreStays(t *testing.T) {
+	dir := t.TempDir()
+	refuses := func(want string, args ...string) {
+		t.Helper()
+		if code, text := run(t, dir, args...).exit(); code != ExitFailed || !strings.Contains(text, want) {
+			t.Fatalf("%v: exit %d, want %q: %s", args, code, want, text)
+		}
+	}
+	stop := func(p *process) { p.signal(syscall.SIGINT); p.exit() }
+	dev := []string{"server", "--dev", "--s3-listen", "127.0.0.1:0"}
+	p := run(t, dir, dev...)
+	p.await("granary is ready")
+	refuses("would stop", "node", "restart")
+	stop(p)
+	grow := []string{"init", "--zone", "z", "--s3-listen", "127.0.0.1:0", "--advertise", freePort(t)}
+	refuses("capacit", append(grow, "--capacity", "1")...)
+	refuses("holds a --dev store", "server")
+	p = run(t, dir, grow...)
+	p.await("This process is the node")
+	stop(p)
+	refuses("belongs to a node of a cluster", dev...)
 }

@@ -46,7 +46,7 @@ type Options struct {
 	Config config.Config
 	// Dev runs a store to try things out: one node, for this machine only, with a key and a bucket.
 	Dev bool
-	// FromDev turns the --dev store in the data folder into the first node of a cluster, for good.
+	// FromDev runs the --dev store in the data folder as a node of a cluster. LeaveDev makes that last.
 	FromDev bool
 	// Version is what status shows.
 	Version string
@@ -167,7 +167,7 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 		Room: d.room.check, GC: gc, RemoveDelay: min(10*time.Minute, gc.Every),
 		Audit: d.noted, Encrypted: d.folder.key != nil,
 		Rates:      fair.NewRates(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
-		BucketsMax: c.S3.BucketsMax, Outbound: outbound.New(), Program: d.program(), Restart: d.restart,
+		BucketsMax: c.S3.BucketsMax, Outbound: outbound.New(), Program: d.program(), Restart: d.restarter(),
 		RolledBack: func(err error) { d.failed <- err }})
 	if err != nil {
 		return err
@@ -175,11 +175,6 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	d.node = n
 	if err := d.openACME(); err != nil {
 		return err
-	}
-	if d.opts.FromDev {
-		if err := d.folder.writeFormat(kindNode); err != nil {
-			return err
-		}
 	}
 	d.node.Start()
 	d.startSnapshots()

@@ -31,6 +31,9 @@ func IsDev(data string) bool {
 	return err == nil && kind == kindDev
 }
 
+// LeaveDev marks the folder of a store that runs with Options.FromDev as that of a node, for good.
+func LeaveDev(data string) error { return (&folder{path: data}).writeFormat(kindNode) }
+
 // LoadDev reads the credentials of the --dev store in a data folder.
 //
 // Errors: fs.ErrNotExist if there is no such store.

@@ -12,11 +12,16 @@ import (
 // ErrRestart means that the node has stopped because an operator wants it to start again.
 var ErrRestart = errors.New("the node was asked to restart")
 
-// restart ends Run with ErrRestart.
-func (d *Daemon) restart() {
-	select {
-	case d.failed <- ErrRestart:
-	default: // it is stopping already
+// restarter returns a function that ends Run with ErrRestart; nil for a --dev store, which would only stop.
+func (d *Daemon) restarter() func() {
+	if d.opts.Dev {
+		return nil
+	}
+	return func() {
+		select {
+		case d.failed <- ErrRestart:
+		default: // it is stopping already
+		}
 	}
 }
 
