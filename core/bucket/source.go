@@ -15,6 +15,8 @@ type Source struct {
 	Region   string `cbor:"3,keyasint,omitempty"`
 	Key      string `cbor:"4,keyasint"` // of access, there
 	Secret   string `cbor:"5,keyasint"`
+	// Since is when the read-through began, in seconds since 1970. SetSource sets it.
+	Since int64 `cbor:"6,keyasint,omitempty"`
 }
 
 // String returns where it is, without the secret.
@@ -34,6 +36,11 @@ func (s *Store) SetSource(ctx context.Context, b Bucket, from *Source) error {
 		}
 	}
 	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
+		if from != nil && b.Source != nil {
+			from.Since = b.Source.Since
+		} else if from != nil {
+			from.Since = stamp.Time().Unix()
+		}
 		delta.Source = crdt.LWW[*Source]{Stamp: stamp, Value: from}
 	})
 }

@@ -69,8 +69,12 @@ func (c importCmd) Run(a *app) error {
 	different := int64(0)
 	for _, r := range receipts {
 		different += r.Different
+		if c.ReadThrough { // clients are meant to write meanwhile
+			different -= r.Newer
+		}
 	}
-	err = errors.Join(a.print(receipts, func() { c.receipts(a, receipts) }), c.endReadThrough(a, receipts))
+	err = errors.Join(a.print(receipts, func() { c.receipts(a, receipts) }),
+		c.endReadThrough(a, moves, receipts))
 	if err == nil && different > 0 {
 		err = fmt.Errorf("%s not as in the source", plural(int(different), "key"))
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"time"
 
 	"granary/core/api/admin"
 	"granary/prod/importer"
@@ -14,26 +15,33 @@ func (c importCmd) beginReadThrough(a *app, moves []importer.Move) error {
 	if !c.ReadThrough {
 		return nil
 	}
-	for _, m := range moves {
+	for n, m := range moves {
 		from := m.From.(*importer.Bucket)
 		if err := a.ask("PUT", readThroughPath(m.To.Name), admin.Source{Endpoint: from.Endpoint,
 			Bucket: from.Name, Region: from.Region, Key: from.Key, Secret: from.Secret}, nil); err != nil {
 			return fmt.Errorf("begin the read-through of %s: %w", m.To.Name, err)
 		}
+		var b admin.Bucket
+		if err := a.ask("GET", bucketPath(m.To.Name), nil, &b); err != nil {
+			return err
+		} else if b.ReadThrough == nil {
+			return fmt.Errorf("the read-through of %s was ended meanwhile", m.To.Name)
+		}
+		moves[n].SharedSince = time.Unix(b.ReadThrough.Since, 0)
 	}
 	fmt.Fprintln(a.Err, "read-through is on: programs may use this store now")
 	return nil
 }
 
 // endReadThrough ends that for the buckets that lack nothing.
-func (c importCmd) endReadThrough(a *app, receipts []importer.Receipt) error {
+func (c importCmd) endReadThrough(a *app, moves []importer.Move, receipts []importer.Receipt) error {
 	if !c.ReadThrough {
 		return nil
 	}
-	for _, r := range receipts {
+	for n, r := range receipts {
 		if r.Different > r.Newer {
-			fmt.Fprintf(a.Err, "%s: read-through stays on: import again, or granary bucket source "+
-				"%[1]s --off\n", r.Bucket)
+			fmt.Fprintf(a.Err, "%s: read-through stays on: import again with only the bucket %s:%[1]s, "+
+				"or granary bucket source %[1]s --off\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
 			continue
 		}
 		if err := a.ask("DELETE", readThroughPath(r.Bucket), nil, nil); err != nil {

@@ -37,7 +37,7 @@ func TestImportReadThrough(t *testing.T) {
 	}
 	put(to, "newer")
 	close(free)
-	if _, text := p.exit(); !strings.Contains(text, "demo/k: written here since") {
+	if code, text := p.exit(); code != 0 || !strings.Contains(text, "demo/k: written here since") {
 		t.Error(text)
 	}
 	sees("newer")

@@ -12,7 +12,7 @@ func (i *Importer) missing(ctx context.Context, m *Move, p pair) ([]s3client.Ver
 	if len(p.from) == 0 || len(p.to) == 0 {
 		return p.from, nil
 	}
-	newer := !i.Replace && p.newer()
+	newer := m.shared(p) || !i.Replace && p.newer()
 	if newer && len(p.from) == 1 {
 		return nil, nil
 	}
@@ -27,6 +27,11 @@ func (i *Importer) missing(ctx context.Context, m *Move, p pair) ([]s3client.Ver
 // copy.
 func (p *pair) newer() bool {
 	return !p.to[len(p.to)-1].LastModified.Before(p.from[len(p.from)-1].LastModified)
+}
+
+// shared reports whether a client may have written the object on this side.
+func (m *Move) shared(p pair) bool {
+	return !m.SharedSince.IsZero() && !p.to[len(p.to)-1].LastModified.Before(m.SharedSince)
 }
 
 // common returns how many of the oldest versions in the source are the newest ones on this side. There may be
@@ -105,7 +110,7 @@ func (i *Importer) compare(ctx context.Context, m *Move, p pair, r *Receipt) err
 		return nil
 	case len(p.to) == 0:
 		why = "not here"
-	case p.newer():
+	case m.shared(p) || p.newer():
 		why = "written here since"
 		r.Newer++
 	default:

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"slices"
 
 	"granary/core/job"
 	"granary/core/s3client"
@@ -13,6 +14,7 @@ import (
 
 // bring copies the versions of a key that are missing.
 func (i *Importer) bring(ctx context.Context, m *Move, p pair) error {
+	defer i.uploads.Delete(m.To.Name + "/" + p.key)
 	again := false
 	err := retry(ctx, i.env, func() error {
 		if again { // what failed may have been stored nevertheless
@@ -90,9 +92,10 @@ var errParts = errors.New("the object has changed since its first parts were cop
 // copyParts copies an object in parts of a size. It goes on in an unfinished upload.
 func (i *Importer) copyParts(ctx context.Context, m *Move, v *s3client.Version, h, condition http.Header,
 	size int64) error {
-	upload, sent, err := resume(ctx, m, v, size)
+	upload, sent, err := i.resume(ctx, m, v, size)
 	if err == nil && upload == "" {
 		upload, err = m.To.Create(ctx, v.Key, h)
+		i.uploads.Store(m.To.Name+"/"+v.Key, upload)
 	}
 	if err != nil {
 		return err
@@ -132,9 +135,13 @@ func (i *Importer) copyParts(ctx context.Context, m *Move, v *s3client.Version, 
 }
 
 // resume finds the unfinished upload of an earlier run, and its parts. Its first part is that of the object.
-func resume(ctx context.Context, m *Move, v *s3client.Version, size int64) (string, map[int]s3client.Part,
-	error) {
+func (i *Importer) resume(ctx context.Context, m *Move, v *s3client.Version, size int64) (string,
+	map[int]s3client.Part, error) {
 	uploads, err := m.To.Uploads(ctx, v.Key)
+	if i.Shared {
+		own, _ := i.uploads.Load(m.To.Name + "/" + v.Key)
+		uploads = slices.DeleteFunc(uploads, func(id string) bool { return id != own })
+	}
 	if err != nil || len(uploads) == 0 {
 		return "", nil, err
 	}

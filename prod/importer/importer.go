@@ -43,6 +43,9 @@ const RateMin = workers * 64 << 10
 type Move struct {
 	From Source
 	To   *Bucket
+	// SharedSince, if set, is when clients began to write to To, by its clock. What was written since is
+	// never replaced, whatever the clock of the source says.
+	SharedSince time.Time
 
 	versions bool // all of them, not only the objects
 	job      *job.Job
@@ -100,7 +103,8 @@ type Importer struct {
 	Latest  bool // leave out old versions
 	Replace bool // objects that are newer on this side, too
 	// Shared says that clients write to this side meanwhile. Each copy is a conditional write then, so that
-	// it replaces none of theirs. Old versions cannot be copied: clients would read them.
+	// it replaces none of theirs. Old versions cannot be copied: clients would read them. Only uploads of
+	// this run are resumed: others may be theirs.
 	Shared bool
 	// Prepared, if not nil, runs when all buckets exist, before the first copy.
 	Prepared func() error
@@ -108,6 +112,8 @@ type Importer struct {
 	env   rt.Env
 	job   *job.Job
 	phase atomic.Pointer[string]
+	// uploads has the upload that this run began for each object in progress, by bucket and key.
+	uploads sync.Map
 
 	mu       sync.Mutex
 	failures int

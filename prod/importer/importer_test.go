@@ -1,14 +1,19 @@
 package importer
 
 import (
+	"io"
 	"iter"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"granary/core/rt"
 	"granary/core/s3client"
+	"granary/prod/sched"
 )
 
 // versions makes one version of a key of each letter, the oldest first. Each is newer than the last, and
@@ -117,5 +122,36 @@ func TestFolder(t *testing.T) {
 	}
 	if _, err := list(); err == nil || !strings.Contains(err.Error(), "link is neither") {
 		t.Errorf("a link to a folder: %v", err)
+	}
+}
+
+// TestSourceClockAhead: what clients may have written stays, although it looks older. An earlier copy goes.
+func TestSourceClockAhead(t *testing.T) {
+	m := &Move{From: new(Bucket), SharedSince: time.Unix(50, 0)}
+	for written, want := range map[int]int{49: 1, 50: 0} {
+		p := pair{"k", versions("a", 100), versions("x", written)}
+		if missing, err := new(Importer).missing(t.Context(), m, p); len(missing) != want || err != nil {
+			t.Errorf("written at %d: %v, %v", written, missing, err)
+		}
+	}
+}
+
+// TestUploadOfClient: an upload that may be a client's is not even looked at.
+func TestUploadOfClient(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !r.URL.Query().Has("uploads") {
+			t.Errorf("asked for %s", r.URL)
+		}
+		io.WriteString(w, "<ListMultipartUploadsResult><Upload><Key>k</Key><UploadId>u</UploadId></Upload>"+
+			"</ListMultipartUploadsResult>")
+	}))
+	defer s.Close()
+	i := New(sched.New(rt.NodeID{}, sched.Options{}), 0)
+	i.Shared = true
+	b := &Bucket{Bucket: s3client.Bucket{Env: i.env, HTTP: s.Client(), Endpoint: s.URL, Name: "b", Key: "k",
+		Secret: "s"}}
+	id, _, err := i.resume(t.Context(), &Move{From: b, To: b, job: i.job}, &versions("a", 0)[0], 1)
+	if id != "" || err != nil {
+		t.Errorf("upload %q, %v", id, err)
 	}
 }

@@ -7,12 +7,15 @@ import (
 	"encoding/xml"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"granary/core/bucket"
+	"granary/core/rt"
 )
 
 // importing returns clients of the bucket photos, and of the bucket there, which is its source.
@@ -125,5 +128,57 @@ func (c *client) listAll(target string) (all []string) {
 			return all
 		}
 		next = "&continuation-token=" + url.QueryEscape(page.NextContinuationToken)
+	}
+}
+
+// Only an owner writes with read-through off. Another run of the import does not move its beginning.
+func TestReadThroughOff(t *testing.T) {
+	here, there, _ := importing(t)
+	there.expect(200, "PUT", "/there/a", nil)
+	here.w.mustRun(t, time.Minute)
+	here.ok(here.w.OnBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		again := *b.Source
+		again.Since = 0
+		if err := s.SetSource(ctx, b, &again); err != nil || again != *b.Source || again.Since == 0 {
+			t.Errorf("since %d, then %d: %v", b.Source.Since, again.Since, err)
+		}
+		_, err := s.Change(ctx, "photos", there.key.ID, func(g *bucket.Grant) { g.Write = true })
+		return err
+	}))
+	there.expect(200, "PUT", "/photos/b", nil)
+	put := func(c *client) int {
+		return c.do("PUT", "/photos/a", nil, "If-None-Match", "*", "X-Granary-Read-Through", "off").Code
+	}
+	if writer, owner := put(there), put(here); writer != 403 || owner != 200 {
+		t.Errorf("a writer gets %d, the owner %d", writer, owner)
+	}
+}
+
+// Slow downloads leave connections free.
+func TestReadThroughDownloads(t *testing.T) {
+	here, there, e := importing(t)
+	there.expect(200, "PUT", "/there/a", []byte("a"))
+	w, now, most := here.w, 0, 0
+	e.fails = func(r *http.Request) (int, bool) {
+		if r.Method == "GET" {
+			now++
+			most = max(most, now)
+			here.ok(w.Machines[0].Env.Sleep(r.Context(), time.Second))
+			now--
+		}
+		return 0, false
+	}
+	w.within(t, func(ctx context.Context) error {
+		return rt.Each(ctx, w.Env, "get", 40, 40, func(ctx context.Context, _ int) error {
+			rec := &answer{ResponseRecorder: httptest.NewRecorder(), env: w.Sched}
+			err := here.ask(ctx, rec, "GET", &url.URL{Path: "/photos/a"}, nil, nil)
+			if rec.Body.String() != "a" {
+				t.Error(rec.Code, rec.Body)
+			}
+			return err
+		})
+	})
+	if most != 24 {
+		t.Errorf("%d downloads at once", most)
 	}
 }

@@ -12,13 +12,14 @@ type Source struct {
 	Region   string `json:"region,omitempty"`
 	Key      string `json:"key"`              // of access, there
 	Secret   string `json:"secret,omitempty"` // only in requests
+	Since    int64  `json:"since,omitempty"`  // only in answers: when it began, in seconds since 1970
 }
 
 func sourceOf(s *bucket.Source) *Source {
 	if s == nil {
 		return nil
 	}
-	return &Source{Endpoint: s.Endpoint, Bucket: s.Bucket, Region: s.Region, Key: s.Key}
+	return &Source{Endpoint: s.Endpoint, Bucket: s.Bucket, Region: s.Region, Key: s.Key, Since: s.Since}
 }
 
 func (h *Handler) setSource(r request, in Source) (Done, error) {

@@ -90,6 +90,9 @@ func (c *call) enterBucket() error {
 	if err := c.checkACL(); err != nil {
 		return err
 	}
+	if err := c.checkReadThroughOff(); err != nil {
+		return err
+	}
 	if err := c.takeVersion(); err != nil {
 		return err
 	}

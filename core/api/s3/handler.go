@@ -60,17 +60,18 @@ type Config struct {
 
 // Handler is the S3 endpoint of one node.
 type Handler struct {
-	env      rt.Env
-	objects  Objects
-	buckets  Buckets
-	region   string
-	domain   []string
-	siteURL  string
-	host     string // HostId of answers
-	ids      *rand.Rand
-	verifier auth.Verifier
-	free     buffers
-	unsigned *fair.Semaphore
+	env       rt.Env
+	objects   Objects
+	buckets   Buckets
+	region    string
+	domain    []string
+	siteURL   string
+	host      string // HostId of answers
+	ids       *rand.Rand
+	verifier  auth.Verifier
+	free      buffers
+	unsigned  *fair.Semaphore
+	downloads *fair.Semaphore // from the sources of imports
 	// These are as in Config.
 	ready      func() error
 	encrypted  func() bool
@@ -98,6 +99,7 @@ func New(c Config) *Handler {
 		verifier:  auth.Verifier{Region: c.Region, Service: "s3", V2: c.SigV2, Lock: c.Env.NewLock()},
 		free:      buffers{lock: c.Env.NewLock()},
 		unsigned:  fair.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
+		downloads: fair.NewSemaphore(c.Env, downloadsMax),
 		documents: c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas,
 		audit: c.Audit, outbound: c.Outbound,
 	}

@@ -5,14 +5,35 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"time"
 	"unicode"
 
 	"granary/core/bucket"
+	"granary/core/fair"
 	"granary/core/hlc"
 	"granary/core/object"
 	"granary/core/rt"
 	"granary/core/s3client"
 )
+
+const (
+	// downloadsMax bounds the downloads from sources, which last as long as their clients like. The rest of a
+	// node's 32 outbound connections stays free for short requests.
+	downloadsMax = 24
+	// downloadWait is how long a download waits for its turn.
+	downloadWait = 20 * time.Second
+)
+
+// checkReadThroughOff lets only owners write without the checks of a read-through.
+func (c *call) checkReadThroughOff() error {
+	if c.bucket.Source == nil || !c.op.writes || c.sourceOf(&c.bucket) != nil {
+		return nil
+	}
+	if g, _ := c.bucket.Grant(c.signer.ID); g.Owner {
+		return nil
+	}
+	return refuse("AccessDenied", "Only a key with the grant owner may write with read-through off.")
+}
 
 // sourceOf returns a client of the source of a bucket's import; nil if the request has no read-through. The
 // source is only read. Its own read-through is off, so that no request goes in a circle.
@@ -103,6 +124,12 @@ func (c *call) answerFrom(from *s3client.Bucket, info *object.Info) error {
 		c.describe(info, s, e)
 		return nil
 	}
+	wait, cancel := c.h.env.WithTimeout(c.ctx, downloadWait)
+	defer cancel()
+	if err := c.h.downloads.Acquire(wait, fair.Of(c.ctx)); err != nil {
+		return refuse("SlowDown", "The bucket is being imported, and too many downloads need its source.")
+	}
+	defer c.h.downloads.Release(fair.Of(c.ctx), 1)
 	v := &s3client.Version{Key: string(c.key), ETag: info.ETag}
 	err = from.Get(c.ctx, v, e.off, e.length, func(body io.Reader) error {
 		c.describe(info, s, e)
