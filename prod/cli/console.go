@@ -36,7 +36,8 @@ func (a *app) signInLink(server *client, scope string) error {
 	}
 	return a.print(link, func() {
 		a.printf("Open the console in a browser:\n\n  %s\n\nThe link works once, within %.0f minutes, and "+
-			"has the scope %s. For another one: granary console\n", link.URL, admin.LinkValid.Minutes(), scope)
+			"has the scope %s. For another one: granary console\n",
+			link.URL, admin.LinkValid.Minutes(), scope)
 	})
 }
 

@@ -36,7 +36,7 @@ type file struct {
 }
 
 // files returns the files by their paths. All but the first page are in a folder that is named by a hash of
-// all, so that browsers may keep them, and never mix two versions.
+// all. So browsers may keep them, and never mix two versions.
 func files() map[string]file {
 	entries, err := static.ReadDir("static")
 	list, hash := make([]file, len(entries)), sha256.New()
