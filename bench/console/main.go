@@ -41,7 +41,9 @@ func main() {
 	go func() { check(http.Serve(s3, console.CrossOrigin(at.URL, c.bridge(c.Machines[0].Node.S3())))) }()
 	http.Handle("/", console.Pages(at.S3, c.bridge(api.Guarded())))
 	http.HandleFunc("POST /tick", func(http.ResponseWriter, *http.Request) {
-		c.on(c.Machines[0], func(ctx context.Context) { check(c.Machines[0].Env.Sleep(ctx, time.Second)) })
+		c.turn.Lock()
+		defer c.turn.Unlock()
+		check(c.Sched.Run(1013 * time.Millisecond)) // at whole seconds the timers of all nodes are due
 	})
 	check(http.Serve(pages, nil))
 }
