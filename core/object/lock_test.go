@@ -267,7 +267,7 @@ func TestHoldAgainstDelete(t *testing.T) {
 		var hold, deletion error
 		c.together(
 			func(ctx context.Context, s *Store) error {
-				_ = s.env.Sleep(ctx, time.Duration(seed%4)*roundTrip)
+				_ = s.env.Sleep(ctx, time.Duration(seed%4)*2*roundTrip)
 				hold = s.SetHold(ctx, testBucket, "k", v, true)
 				return nil
 			},
