@@ -45,7 +45,8 @@ func grows(s admin.Status) bool {
 // growth says what comes next in such a store.
 func growth(c *admin.Cloud) string {
 	if *c.NodesMissing > 0 {
-		return "The data has one copy until a third node joins. Next: granary node invite"
+		return "The data has one copy until a third node joins. Next: granary join on it, with an " +
+			"unused token, or one of granary node invite"
 	}
 	return "The data gets three copies now. Next: granary status warns until it has them"
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/restart"
 )
 
 type nodeStopCheckCmd struct {
@@ -32,6 +33,10 @@ func (c nodeStopCheckCmd) Run(a *app) error {
 	}
 	return a.print(s, func() {
 		a.printf("yes: %s may stop, and all requests go on\n", strings.Join(s.Nodes, ", "))
+		if !c.DryRun {
+			a.printf("It counts as stopped until it is back, for %.0f minutes at most. --dry-run only asks\n",
+				restart.PermitTime.Minutes())
+		}
 	})
 }
 
