@@ -34,7 +34,7 @@ type plan struct {
 }
 
 var (
-	wholePlan = plan{perCell: 5 * time.Second, bigOps: 32, deletes: 200, listedKeys: 4000, batches: 1000,
+	wholePlan = plan{perCell: 5 * time.Second, bigOps: 32, deletes: 200, listedKeys: 2000, batches: 1000,
 		idle: 30 * time.Second, settle: 500 * time.Millisecond}
 	quickPlan = plan{perCell: 400 * time.Millisecond, bigOps: 2, deletes: 30, listedKeys: 1100, batches: 10,
 		idle: 2 * time.Second, settle: 100 * time.Millisecond}
