@@ -1,6 +1,7 @@
 package diskfs
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -17,19 +18,32 @@ const pieceSize = 64 << 10
 // pieces has memory for encrypted pieces.
 var pieces = sync.Pool{New: func() any { return new([pieceSize + encryption.Overhead]byte) }}
 
-// writeContent writes the file of a block: its data or, under a key, encrypted pieces of it. The context of a
-// piece is the hash of the block and the number of the piece.
-func (d *Disk) writeContent(f *os.File, h block.Hash, data []byte) (err error) {
+// content returns what the file of a block holds: its data or, under a key, encrypted pieces of it. The
+// context of a piece is the hash of the block and the number of the piece.
+func (d *Disk) content(h block.Hash, data []byte) io.WriterTo {
 	if d.key == nil {
-		return d.writePlain(f, h, data)
+		return bytes.NewReader(data)
 	}
+	return encrypted{d.key, h, data}
+}
+
+type encrypted struct {
+	key  *encryption.Key
+	hash block.Hash
+	data []byte
+}
+
+// WriteTo implements io.WriterTo.
+func (e encrypted) WriteTo(w io.Writer) (total int64, err error) {
 	mem := pieces.Get().(*[pieceSize + encryption.Overhead]byte)
 	defer pieces.Put(mem)
-	for i := 0; i*pieceSize < len(data) && err == nil; i++ {
-		piece := data[i*pieceSize : min(len(data), (i+1)*pieceSize)]
-		_, err = f.Write(d.key.Encrypt(mem[:0], piece, pieceContext(h, i)))
+	for i := 0; i*pieceSize < len(e.data) && err == nil; i++ {
+		piece := e.data[i*pieceSize : min(len(e.data), (i+1)*pieceSize)]
+		n := 0
+		n, err = w.Write(e.key.Encrypt(mem[:0], piece, pieceContext(e.hash, i)))
+		total += int64(n)
 	}
-	return err
+	return total, err
 }
 
 func pieceContext(h block.Hash, i int) []byte { return binary.BigEndian.AppendUint32(h[:], uint32(i)) }
@@ -62,7 +76,7 @@ func (d *Disk) readFile(h block.Hash, dst []byte) ([]byte, error) {
 	if d.key != nil {
 		return d.decrypt(h, f, stored, dst)
 	}
-	if err := d.readPlain(f, h, dst[at:int64(at)+size]); err != nil {
+	if _, err := io.ReadFull(f, dst[at:int64(at)+size]); err != nil {
 		return dst[:at], err
 	}
 	return dst[:int64(at)+size], nil

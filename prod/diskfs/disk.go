@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -72,7 +73,6 @@ type Disk struct {
 	temps   atomic.Uint64
 	spools  atomic.Int64 // spool files that are open
 	syncs   [folders]rounds
-	cache   *cachePolicy
 	refused atomic.Pointer[error] // set by the first failed sync
 	closed  atomic.Bool
 	failing sync.Once
@@ -149,7 +149,7 @@ func (d *Disk) write(h block.Hash, data []byte) error {
 		return err
 	}
 	temp := filepath.Join(d.opts.Root, "tmp", h.String()+"."+strconv.FormatUint(d.temps.Add(1), 10))
-	if err := d.fill(temp, func(f *os.File) error { return d.writeContent(f, h, data) }); err != nil {
+	if err := d.fill(temp, d.content(h, data)); err != nil {
 		return errors.Join(err, discard(temp))
 	}
 	if err := renameFile(temp, d.path(h)); err != nil {
@@ -171,12 +171,12 @@ func (d *Disk) write(h block.Hash, data []byte) error {
 }
 
 // fill makes the temporary file, whole and synced.
-func (d *Disk) fill(temp string, write func(*os.File) error) error {
+func (d *Disk) fill(temp string, content io.WriterTo) error {
 	f, err := createFile(temp)
 	if err != nil {
 		return errors.Join(kind(err), closeFile(f))
 	}
-	if err := step("write", func() error { return write(f) }); err != nil {
+	if err := writeFile(f, content); err != nil {
 		return errors.Join(kind(err), closeFile(f))
 	}
 	if !d.opts.NoSync {

@@ -12,8 +12,6 @@
 // A Write makes a temporary file, writes it, syncs it, renames it into its folder and syncs the folder. All
 // folders are made by Open, with their parents synced, so that no Write creates one.
 //
-// Bulk transfers of plain files bypass the page cache, where the system can: see cachePolicy.
-//
 // The rules, which the tests cite:
 //
 //  1. After a crash at any moment a file is the old one or the new one, whole; the new one once Write has

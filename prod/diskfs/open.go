@@ -52,7 +52,7 @@ func Open(env rt.Env, opts Options) (*Disk, error) {
 	if opts.Root == "" {
 		return nil, errors.New("open disk: no folder given")
 	}
-	d := &Disk{env: env, opts: opts, cache: newCachePolicy(env)}
+	d := &Disk{env: env, opts: opts}
 	d.writes, d.reads = make(chan struct{}, WritesMax), make(chan struct{}, ReadsMax)
 	opened := false
 	defer func() {
@@ -297,8 +297,7 @@ func (d *Disk) writeMarker() error {
 		m.proof = d.key.Encrypt(nil, m.id[:], nil)
 	}
 	temp := filepath.Join(d.opts.Root, "tmp", markerName)
-	write := func(f *os.File) error { _, err := f.WriteString(m.text()); return err }
-	if err := d.fill(temp, write); err != nil {
+	if err := d.fill(temp, strings.NewReader(m.text())); err != nil {
 		return err
 	}
 	if err := renameFile(temp, filepath.Join(d.opts.Root, markerName)); err != nil {

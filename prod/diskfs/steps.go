@@ -3,6 +3,7 @@ package diskfs
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"syscall"
 
@@ -31,6 +32,13 @@ func createFile(path string) (f *os.File, err error) {
 		return err
 	})
 	return f, err
+}
+
+func writeFile(f *os.File, content io.WriterTo) error {
+	return step("write", func() error {
+		_, err := content.WriteTo(f)
+		return err
+	})
 }
 
 func syncFile(f *os.File) error { return step("sync", f.Sync) }
