@@ -449,7 +449,7 @@ func (a *app) joined(s admin.Status) error {
 				"what it would take over, and granary layout apply does it\n", s.S3.Endpoint)
 			return
 		case slices.ContainsFunc(s.Nodes, func(n admin.Node) bool { return n.Self && n.Syncing }) && inUse:
-			a.printf("This node copies its data from the others. Next: granary status shows when it has all\n")
+			a.printf("This node copies its data from the others. Next: granary status shows how far it is\n")
 			return
 		case s.Ready && inUse:
 			a.printf("S3 is served at %s\n", s.S3.Endpoint)
