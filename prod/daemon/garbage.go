@@ -21,7 +21,7 @@ const (
 	idleSpare = 1 << 20
 )
 
-// tuneGarbage sets the pace of Go's garbage collector. By default a small heap is collected a hundred times a
+// tuneGarbage sets the pace of Go's garbage collector. By default a small heap is collected many times a
 // second under load, and a large one doubles. GOGC in the environment overrides it.
 func tuneGarbage(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
