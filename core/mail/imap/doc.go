@@ -1,0 +1,2 @@
+// Package imap serves IMAP over the mailboxes of package mail.
+package imap
