@@ -66,7 +66,7 @@ func randomHex(bytes int) string {
 
 // addNode starts a node, connects the others to it, and stages its role.
 func (g *GarageCluster) addNode(ctx context.Context, o Options, replicas int) error {
-	ports, err := freePorts(3)
+	ports, err := FreePorts(3)
 	if err != nil {
 		return err
 	}

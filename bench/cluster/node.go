@@ -43,7 +43,7 @@ type Node struct {
 
 // newNode prepares a node on free ports, without starting it.
 func newNode(o Options, name, zone string) (*Node, error) {
-	ports, err := freePorts(3)
+	ports, err := FreePorts(3)
 	if err != nil {
 		return nil, err
 	}
@@ -67,8 +67,8 @@ func (o Options) node(p Place) *Node {
 	return n
 }
 
-// freePorts returns addresses on loopback that were free a moment ago.
-func freePorts(count int) ([]string, error) {
+// FreePorts returns addresses on loopback that were free a moment ago.
+func FreePorts(count int) ([]string, error) {
 	var addrs []string
 	for range count {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -104,7 +104,7 @@ func (n *Node) command(args ...string) *exec.Cmd {
 func (n *Node) Run(ctx context.Context, args ...string) (string, error) {
 	plain := n.command(args...)
 	cmd := exec.CommandContext(ctx, plain.Path, plain.Args[1:]...)
-	cmd.Env, cmd.Dir, cmd.SysProcAttr = plain.Env, plain.Dir, dieWithParent()
+	cmd.Env, cmd.Dir, cmd.SysProcAttr = plain.Env, plain.Dir, DieWithParent()
 	out, err := cmd.Output()
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {

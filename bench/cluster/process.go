@@ -25,7 +25,7 @@ func start(cmd *exec.Cmd, log string) (*process, error) {
 	}
 	defer out.Close() // the child has its own
 	cmd.Stdout, cmd.Stderr = out, out
-	cmd.SysProcAttr = dieWithParent()
+	cmd.SysProcAttr = DieWithParent()
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}

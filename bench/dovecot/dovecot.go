@@ -1,0 +1,150 @@
+// Package dovecot runs a private Dovecot 2.3, the IMAP server that granary's answers and speed are compared
+// with. It needs Debian's packages dovecot-imapd and dovecot-lmtpd, and reads no settings of the machine.
+//
+// All listeners are on loopback. Mail is synced to disk, as granary's is. Dovecot runs as the caller, or as
+// the user nobody if the caller is root. It ends with the program that started it.
+package dovecot
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"granary/bench/cluster"
+)
+
+// Binary is the path of Dovecot's master process.
+const Binary = "/usr/sbin/dovecot"
+
+const startTimeout = 30 * time.Second
+
+// Options say what to run.
+type Options struct {
+	Users    map[string]string // address to password; a password has no colon
+	Settings string            // appended to dovecot.conf; a later setting replaces an earlier one
+}
+
+// Server is a running Dovecot.
+type Server struct {
+	IMAP   string // host:port, with STARTTLS; it also accepts logins without TLS
+	IMAPS  string // host:port, with TLS from the first byte
+	LMTP   string // host:port
+	Cert   string // PEM file of its self-signed certificate, for localhost and 127.0.0.1
+	Key    string // PEM file of that certificate's key
+	Folder string // has dovecot.conf, dovecot.log, and mail/ADDRESS; Close removes it
+
+	master *exec.Cmd
+}
+
+// Start starts Dovecot in a new temporary folder, and waits until it greets.
+func Start(ctx context.Context, o Options) (*Server, error) {
+	ports, err := cluster.FreePorts(3)
+	if err != nil {
+		return nil, err
+	}
+	folder, err := os.MkdirTemp("", "granary-dovecot-")
+	if err != nil {
+		return nil, err
+	}
+	s := &Server{IMAP: ports[0], IMAPS: ports[1], LMTP: ports[2], Folder: folder,
+		Cert: filepath.Join(folder, "cert.pem"), Key: filepath.Join(folder, "key.pem")}
+	if err := s.start(ctx, o); err != nil {
+		log, _ := os.ReadFile(filepath.Join(folder, "dovecot.log")) // may not exist yet
+		return nil, errors.Join(fmt.Errorf("start of Dovecot: %w\n%s", err, log), s.Close())
+	}
+	return s, nil
+}
+
+func (s *Server) start(ctx context.Context, o Options) error {
+	owner, err := unprivileged()
+	if err != nil {
+		return err
+	}
+	if err := s.configure(o, owner); err != nil {
+		return err
+	}
+	s.master = exec.Command(Binary, "-F", "-c", filepath.Join(s.Folder, "dovecot.conf"))
+	s.master.Dir, s.master.Stderr, s.master.SysProcAttr = s.Folder, os.Stderr, cluster.DieWithParent()
+	s.master.Env = []string{"TZ=UTC"}
+	if os.Getuid() == 0 {
+		if s.master.SysProcAttr.Credential, err = handOver(s.Folder, owner); err != nil {
+			return err
+		}
+	}
+	if err := s.master.Start(); err != nil {
+		return fmt.Errorf("%w; install dovecot-imapd and dovecot-lmtpd", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	return cluster.Poll(ctx, 20*time.Millisecond, s.greets)
+}
+
+// unprivileged returns the user that Dovecot runs as. It refuses to keep mail as root.
+func unprivileged() (*user.User, error) {
+	if os.Getuid() == 0 {
+		return user.Lookup("nobody")
+	}
+	return user.Current()
+}
+
+// handOver gives a folder and its files to a user.
+func handOver(folder string, u *user.User) (*syscall.Credential, error) {
+	uid, errUser := strconv.Atoi(u.Uid)
+	gid, errGroup := strconv.Atoi(u.Gid)
+	files, err := filepath.Glob(filepath.Join(folder, "*"))
+	for _, path := range append(files, folder) {
+		err = errors.Join(err, os.Chown(path, uid, gid))
+	}
+	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, errors.Join(errUser, errGroup, err)
+}
+
+// greets returns nil if IMAP sends its greeting.
+func (s *Server) greets() error {
+	conn, err := net.Dial("tcp", s.IMAP)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if err := conn.SetDeadline(time.Now().Add(startTimeout)); err != nil {
+		return err
+	}
+	line, err := bufio.NewReader(conn).ReadString('\n')
+	if !strings.HasPrefix(line, "* OK [CAPABILITY") {
+		return errors.Join(fmt.Errorf("the greeting is %q", line), err)
+	}
+	return nil
+}
+
+// PID returns the id of the master process. All other processes of the server are its children.
+func (s *Server) PID() int { return s.master.Process.Pid }
+
+// Close kills all processes of the server, and removes its folder.
+func (s *Server) Close() error {
+	if s.master != nil && s.master.Process != nil {
+		if err := syscall.Kill(-s.PID(), syscall.SIGKILL); err != nil {
+			return err
+		}
+		s.master.Wait() // reports the signal
+	}
+	// A killed child may finish one more write.
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	defer cancel()
+	return cluster.Poll(ctx, 20*time.Millisecond, func() error { return os.RemoveAll(s.Folder) })
+}
+
+// Version returns the version of the installed Dovecot.
+func Version() (string, error) {
+	out, err := exec.Command(Binary, "--version").Output()
+	version, _, _ := strings.Cut(string(out), " ")
+	return version, err
+}
