@@ -2,6 +2,7 @@
 package outside
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -45,6 +46,17 @@ func (c client) Do(r *http.Request) (*http.Response, error) {
 	if server == nil {
 		return nil, fmt.Errorf("no server answers at %s", r.URL.Host)
 	}
+	answer, err := Serve(ctx, server, r)
+	if err != nil {
+		return nil, err
+	}
+	return answer, c.env.Sleep(ctx, delay)
+}
+
+// Serve has a handler answer a client's request, in the caller's task. The handler's context is ctx.
+//
+// Errors: ErrBroken.
+func Serve(ctx context.Context, h http.Handler, r *http.Request) (answer *http.Response, err error) {
 	in := r.Clone(ctx) // as servers see it
 	in.RequestURI, in.RemoteAddr = r.URL.RequestURI(), "192.0.2.1:1"
 	if in.Host == "" {
@@ -53,14 +65,6 @@ func (c client) Do(r *http.Request) (*http.Response, error) {
 	if in.Body == nil {
 		in.Body = http.NoBody
 	}
-	answer, err := serve(server, in)
-	if err != nil {
-		return nil, err
-	}
-	return answer, c.env.Sleep(ctx, delay)
-}
-
-func serve(h http.Handler, r *http.Request) (answer *http.Response, err error) {
 	defer func() {
 		if v := recover(); v == http.ErrAbortHandler {
 			err = ErrBroken
@@ -69,7 +73,7 @@ func serve(h http.Handler, r *http.Request) (answer *http.Response, err error) {
 		}
 	}()
 	rec := httptest.NewRecorder()
-	h.ServeHTTP(rec, r)
+	h.ServeHTTP(rec, in)
 	answer = rec.Result()
 	for _, name := range slices.Sorted(maps.Keys(answer.Header)) { // clients see canonical names
 		values := answer.Header[name]
