@@ -1,0 +1,162 @@
+package mime
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding/htmlindex"
+)
+
+// ErrEncoding means that a part has an unknown Content-Transfer-Encoding. IMAP calls it UNKNOWN-CTE.
+var ErrEncoding = errors.New("unknown transfer encoding")
+
+// Binary returns the value of BINARY[path]: the section Whole without transfer encoding. The caller passes the
+// bytes of Section(path, Whole) of the message p. The result may be those bytes. Errors: ErrEncoding.
+func (p *Part) Binary(path []int, section []byte) ([]byte, error) {
+	if p = p.Find(path); p == nil || len(path) == 0 || p.kind == multipart {
+		return section, nil
+	}
+	return p.decode(section)
+}
+
+// decode removes the transfer encoding from the body of a part. With an error it returns the body.
+func (p *Part) decode(body []byte) ([]byte, error) {
+	switch encoding := strings.ToLower(p.encoding()); encoding {
+	case "7bit", "8bit", "binary":
+		return body, nil
+	case "base64":
+		return decodeBase64(body), nil
+	case "quoted-printable":
+		return decodeQuotedPrintable(body), nil
+	default:
+		return body, fmt.Errorf("%w %.40q", ErrEncoding, encoding)
+	}
+}
+
+// decodeBase64 ignores foreign characters (RFC 2045 §6.8). It goes on behind padding, and needs none.
+func decodeBase64(text []byte) []byte {
+	out := make([]byte, 0, len(text)/4*3+2)
+	for run := range bytes.SplitSeq(text, []byte("=")) {
+		decoded, err := base64.RawStdEncoding.AppendDecode(out, run)
+		if err != nil {
+			decoded, _ = base64.RawStdEncoding.AppendDecode(out, bytes.Map(base64Only, run)) // may lose 6 bits
+		}
+		out = decoded
+	}
+	return out
+}
+
+func base64Only(r rune) rune {
+	if 'A' <= r && r <= 'Z' || 'a' <= r && r <= 'z' || '0' <= r && r <= '9' || r == '+' || r == '/' {
+		return r
+	}
+	return -1
+}
+
+// decodeQuotedPrintable leaves malformed escapes as they are (RFC 2045 §6.7).
+func decodeQuotedPrintable(text []byte) []byte {
+	out := make([]byte, 0, len(text))
+	for line := range bytes.Lines(text) {
+		content := trimLineEnd(line)
+		end := line[len(content):]
+		content, soft := bytes.CutSuffix(bytes.TrimRight(content, " \t"), []byte("="))
+		if out = appendUnescaped(out, content); !soft {
+			out = append(out, end...)
+		}
+	}
+	return out
+}
+
+// appendUnescaped appends a text with each =XX replaced by its byte.
+func appendUnescaped(dst, text []byte) []byte {
+	for {
+		i := bytes.IndexByte(text, '=')
+		if i < 0 || i+3 > len(text) {
+			return append(dst, text...)
+		}
+		var c [1]byte
+		if _, err := hex.Decode(c[:], text[i+1:i+3]); err != nil {
+			dst, text = append(dst, text[:i+1]...), text[i+1:]
+		} else {
+			dst, text = append(append(dst, text[:i]...), c[0]), text[i+3:]
+		}
+	}
+}
+
+// toUTF8 converts a text from a charset, named as browsers know it. Without a known charset the text is UTF-8
+// if it can be, and else Windows-1252.
+func toUTF8(text []byte, charset string) string {
+	encoding, err := htmlindex.Get(charset)
+	if err != nil || equalFold(charset, "us-ascii") || equalFold(charset, "utf-8") {
+		if utf8.Valid(text) || equalFold(charset, "utf-8") {
+			return strings.ToValidUTF8(string(text), "\uFFFD")
+		}
+		encoding = charmap.Windows1252
+	}
+	if decoded, err := encoding.NewDecoder().Bytes(text); err == nil {
+		text = decoded
+	}
+	return strings.ToValidUTF8(string(text), "\uFFFD")
+}
+
+// decodeWords returns a value as UTF-8, with its encoded words decoded (RFC 2047). Mailers split characters
+// between words, so neighbours in one charset are converted together.
+func decodeWords(value []byte) string {
+	var out strings.Builder
+	var pending []byte // of the words before
+	charset, plain := "", 0
+	for i := 0; ; {
+		n := bytes.Index(value[i:], []byte("=?"))
+		if n < 0 {
+			return out.String() + toUTF8(pending, charset) + toUTF8(value[plain:], "")
+		}
+		i += n
+		w, ok := cutWord(value[i:])
+		if !ok {
+			i += 2
+			continue
+		}
+		between := value[plain:i]
+		if plain > 0 && len(bytes.Trim(between, " \t")) == 0 {
+			between = nil
+		}
+		if len(between) > 0 || w.charset != charset {
+			out.WriteString(toUTF8(pending, charset) + toUTF8(between, ""))
+			pending = nil
+		}
+		i += w.size
+		pending, charset, plain = append(pending, w.text...), w.charset, i
+	}
+}
+
+// encodedWord is =?charset?encoding?text?=.
+type encodedWord struct {
+	charset string
+	text    []byte // decoded, still in the charset
+	size    int    // as it was written
+}
+
+// cutWord reads the encoded word that a value begins with.
+func cutWord(value []byte) (encodedWord, bool) {
+	f := bytes.SplitN(value, []byte("?"), 5)
+	if len(f) < 5 || !bytes.HasPrefix(f[4], []byte("=")) {
+		return encodedWord{}, false
+	}
+	charset, _, _ := strings.Cut(strings.ToLower(string(f[1])), "*") // a language may follow
+	w := encodedWord{charset: charset, size: len(value) - len(f[4]) + 1}
+	switch string(f[2]) {
+	case "B", "b":
+		w.text = decodeBase64(f[3])
+	case "Q", "q":
+		w.text = appendUnescaped(nil, bytes.ReplaceAll(f[3], []byte("_"), []byte(" ")))
+	default:
+		return w, false
+	}
+	return w, true
+}

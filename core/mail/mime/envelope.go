@@ -1,0 +1,99 @@
+package mime
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// envelopeFields are the fields of an envelope, in its order.
+var envelopeFields = [...]string{"Date", "Subject", "From", "Sender", "Reply-To", "To", "Cc", "Bcc",
+	"In-Reply-To", "Message-ID"}
+
+// Indexes in envelopeFields. Those from fromField to bccField have addresses.
+const (
+	subjectField = 1
+	fromField    = 2
+	replyToField = 4
+	bccField     = 7
+)
+
+// AppendEnvelope appends the value of ENVELOPE, with its outer parentheses. Of a repeated field it takes all
+// addresses, or the last text.
+func AppendEnvelope(dst, header []byte) []byte {
+	var texts [len(envelopeFields)][]byte
+	var lists [len(envelopeFields)][]address
+	for f := range Fields(header) {
+		if i := slices.IndexFunc(envelopeFields[:], f.Is); i >= fromField && i <= bccField {
+			lists[i] = appendAddresses(lists[i], f.Value)
+		} else if i >= 0 {
+			texts[i] = f.Value
+		}
+	}
+	dst = append(dst, '(')
+	for i, text := range texts {
+		switch {
+		case i == subjectField && text != nil:
+			dst = appendString(dst, squeeze(string(text)))
+		case i < fromField || i > bccField:
+			dst = appendValue(dst, text)
+		case i <= replyToField && lists[i] == nil:
+			dst = appendAddressList(dst, lists[fromField])
+		default:
+			dst = appendAddressList(dst, lists[i])
+		}
+		dst = append(dst, ' ')
+	}
+	return closeList(dst)
+}
+
+func appendAddressList(dst []byte, list []address) []byte {
+	if list == nil {
+		return append(dst, "NIL"...)
+	}
+	dst = append(dst, '(')
+	for _, a := range list {
+		dst = append(dst, '(')
+		for _, text := range [...]string{squeeze(a.name), a.route, a.mailbox, a.domain} {
+			if text == "" {
+				dst = append(dst, "NIL "...)
+			} else {
+				dst = append(appendString(dst, text), ' ')
+			}
+		}
+		dst = closeList(dst)
+	}
+	return append(dst, ')')
+}
+
+// closeList replaces the space behind the last element of a list by a parenthesis.
+func closeList(dst []byte) []byte { return append(dst[:len(dst)-1], ')') }
+
+// squeeze returns the words of a text with one space between them.
+func squeeze(text string) string {
+	if !strings.ContainsAny(text, "\t\r\n") && !strings.Contains(text, "  ") {
+		return strings.Trim(text, " ")
+	}
+	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r <= ' ' && isSpace(byte(r)) }), " ")
+}
+
+// appendValue appends the value of a field as a string, or NIL for nil.
+func appendValue(dst, value []byte) []byte {
+	if value == nil {
+		return append(dst, "NIL"...)
+	}
+	return appendString(dst, string(unfold(value)))
+}
+
+// appendString appends a quoted string, or a literal if the text needs one or has quotes. Some clients do not
+// read escapes.
+func appendString(dst []byte, text string) []byte {
+	text = strings.ReplaceAll(text, "\x00", "\uFFFD")
+	for _, c := range []byte(text) {
+		if c > 0x7f || c == '"' || c == '\\' || c == '\r' || c == '\n' {
+			dst = strconv.AppendInt(append(dst, '{'), int64(len(text)), 10)
+			return append(append(dst, "}\r\n"...), text...)
+		}
+	}
+	return append(append(append(dst, '"'), text...), '"')
+}

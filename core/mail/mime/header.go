@@ -1,0 +1,108 @@
+package mime
+
+import (
+	"bytes"
+	"iter"
+	"slices"
+	"strings"
+)
+
+// firstLine returns the first line of a text, with its end if it has one.
+func firstLine(text []byte) []byte {
+	if i := bytes.IndexByte(text, '\n'); i >= 0 {
+		return text[:i+1]
+	}
+	return text
+}
+
+func trimLineEnd(line []byte) []byte {
+	if line, ok := bytes.CutSuffix(line, []byte("\n")); ok {
+		return bytes.TrimSuffix(line, []byte("\r"))
+	}
+	return line
+}
+
+func isEmptyLine(line []byte) bool { return string(line) == "\r\n" || string(line) == "\n" }
+
+func isBlank(c byte) bool { return c == ' ' || c == '\t' }
+
+func isSpace(c byte) bool { return isBlank(c) || c == '\r' || c == '\n' }
+
+// HeaderSize returns the length of a message's header, with the empty line that ends it.
+func HeaderSize(message []byte) int { return (&parser{message: message}).headerEnd(0) }
+
+// Field is a field of a header. Its slices point into the header.
+type Field struct {
+	Name  []byte // empty for a line without a colon
+	Value []byte // as it was written: folded and encoded; never nil
+	Raw   []byte // all its lines, with their ends
+}
+
+// Fields yields the fields of a header. It stops at the empty line, so a whole message will do.
+func Fields(header []byte) iter.Seq[Field] {
+	return func(yield func(Field) bool) {
+		for rest := header; len(rest) > 0; {
+			line := firstLine(rest)
+			if isEmptyLine(line) {
+				return
+			}
+			n := len(line)
+			for n < len(rest) && isBlank(rest[n]) {
+				n += len(firstLine(rest[n:]))
+			}
+			f := Field{Raw: rest[:n], Value: trimLineEnd(rest[:n])}
+			if colon := bytes.IndexByte(line, ':'); colon >= 0 {
+				f.Name, f.Value = bytes.TrimRight(line[:colon], " \t"), f.Value[colon+1:]
+				for len(f.Value) > 0 && isBlank(f.Value[0]) {
+					f.Value = f.Value[1:]
+				}
+			}
+			if rest = rest[n:]; !yield(f) {
+				return
+			}
+		}
+	}
+}
+
+// Is reports whether the field has a name, in any case.
+func (f Field) Is(name string) bool {
+	return len(f.Name) == len(name) && name != "" && strings.EqualFold(string(f.Name), name)
+}
+
+// Text returns the value as UTF-8: unfolded, and with encoded words decoded.
+func (f Field) Text() string { return decodeWords(unfold(f.Value)) }
+
+// unfold returns a value without its line ends.
+func unfold(value []byte) []byte {
+	if bytes.IndexByte(value, '\n') < 0 {
+		return value
+	}
+	out := make([]byte, 0, len(value))
+	for line := range bytes.Lines(value) {
+		out = append(out, trimLineEnd(line)...)
+	}
+	return out
+}
+
+// lookup returns the value of the first field with a name, or nil.
+func lookup(header []byte, name string) []byte {
+	for f := range Fields(header) {
+		if f.Is(name) {
+			return f.Value
+		}
+	}
+	return nil
+}
+
+// AppendFields appends the fields of a header that have one of some names, in any case, and an empty line:
+// HEADER.FIELDS. With not, it appends the other fields: HEADER.FIELDS.NOT. A header without an empty line gets
+// none (RFC 9051 §6.4.5.1).
+func AppendFields(dst, header []byte, names []string, not bool) []byte {
+	size := 0
+	for f := range Fields(header) {
+		if size += len(f.Raw); slices.ContainsFunc(names, f.Is) != not {
+			dst = append(dst, f.Raw...)
+		}
+	}
+	return append(dst, firstLine(header[size:])...)
+}
