@@ -32,6 +32,10 @@ const versionsID = 1 << 22
 func Draw(seed uint64, o Options) *Plan {
 	stream := func(part uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, part)) }
 	p := &Plan{Seed: seed, Mutants: o.Mutants, Flags: o.flags()}
+	if o.Mail {
+		p.drawMail(stream, o)
+		return p
+	}
 	p.Config.drawNodes(stream(1))
 	p.Config.draw(stream(2))
 	p.Config.Resting = p.Config.Resting || o.Resting
@@ -86,7 +90,7 @@ func (o *Options) flags() (s string) {
 		on   bool
 		text string
 	}{{o.Calm, " -calm"}, {o.Items, " -items"}, {o.Resting, " -resting"}, {o.Collect, " -collect"},
-		{o.Versions, " -versions"}, {o.Locks, " -locks"}} {
+		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"}} {
 		if f.on {
 			s += f.text
 		}

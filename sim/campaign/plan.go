@@ -19,6 +19,7 @@ import (
 	"granary/sim/fault"
 	"granary/sim/workload"
 	"granary/sim/workload/items"
+	"granary/sim/workload/messages"
 	"granary/sim/world"
 )
 
@@ -37,6 +38,8 @@ type Plan struct {
 	// Versions are operations in a bucket of their own that keeps versions. If there are some, the other
 	// bucket keeps versions, too.
 	Versions []workload.Op
+	// Mail are the steps of mail clients. A plan with Config.Mail has no other clients.
+	Mail []messages.Step
 }
 
 // Config describes the cluster and its environment.
@@ -62,6 +65,9 @@ type Config struct {
 	Silent     int           `json:"silent,omitempty"`  // per mille of requests without a reset after a kill
 	Settle     time.Duration `json:"settle,omitempty"`  // from the healing to the verification; 0: a minute
 	Level      check.Level   `json:"level,omitempty"`   // of the bucket; empty: read-after-write
+	Mail       bool          `json:"mail,omitempty"`    // every node has a mail server
+	// MailFaults is how many of a thousand requests of mail servers are delayed, lost or fatal.
+	MailFaults int `json:"mailfaults,omitempty"`
 	// Victims are the nodes that may lose data, or fail for good. Late operations go to the other nodes, and
 	// so does a first verification while the victims are still gone.
 	Victims []string `json:"victims,omitempty"`
@@ -152,6 +158,9 @@ func (p *Plan) Write(w io.Writer) error {
 	for _, op := range p.Versions {
 		line("version", op)
 	}
+	for _, s := range p.Mail {
+		line("mail", s)
+	}
 	for _, s := range p.Items {
 		fmt.Fprintf(b, "item %d %d %v\n", s.Client, s.Number, s.Pause)
 	}
@@ -210,6 +219,10 @@ func (p *Plan) read(word, rest string) (err error) {
 		err = strict(rest, &op)
 		list := map[string]*[]workload.Op{"op": &p.Ops, "late": &p.Late, "version": &p.Versions}[word]
 		*list = append(*list, op)
+	case "mail":
+		var s messages.Step
+		err = strict(rest, &s)
+		p.Mail = append(p.Mail, s)
 	case "item":
 		var s items.Step
 		var pause string
@@ -243,7 +256,7 @@ func objects(ops []workload.Op) workload.Plan {
 func (p *Plan) clone() *Plan {
 	q := *p
 	q.Faults, q.Ops, q.Late = slices.Clone(p.Faults), slices.Clone(p.Ops), slices.Clone(p.Late)
-	q.Versions = slices.Clone(p.Versions)
+	q.Versions, q.Mail = slices.Clone(p.Versions), slices.Clone(p.Mail)
 	q.Items, q.Config.Nodes = slices.Clone(p.Items), slices.Clone(p.Config.Nodes)
 	q.Config.Victims, q.Config.Gateways = slices.Clone(p.Config.Victims), slices.Clone(p.Config.Gateways)
 	return &q

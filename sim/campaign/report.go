@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"granary/sim/check"
@@ -31,7 +32,7 @@ func (r *Result) Report(w io.Writer) {
 		if i == 2 {
 			break
 		}
-		lines := append(r.History.Lines(key), r.Items.Lines(key)...)
+		lines := slices.Concat(r.History.Lines(key), r.Items.Lines(key), r.Mail.Lines(key))
 		fmt.Fprintf(w, "  history of %q (the last %d of %d):\n", key, min(reportLines, len(lines)),
 			len(lines))
 		for _, l := range lines[max(0, len(lines)-reportLines):] {
@@ -70,6 +71,9 @@ func Files(p *Plan) []File {
 	fmt.Fprintln(&report, "or:     go run ./sim/cmd/sim -plan failing.plan")
 	files := []File{{"report.txt", report.Bytes()}, {"failing.plan", []byte(p.String())},
 		{"nodes.log", []byte(logs.String())}}
+	if p.Config.Mail {
+		return append(files, File{"history.txt", []byte(r.Mail.String())})
+	}
 	for _, key := range r.Keys() {
 		if page, err := check.HTML(r.History, key); err == nil { // else it is of items, or of no key
 			files = append(files, File{"history.html", page})

@@ -68,6 +68,7 @@ type Options struct {
 	// Versions has buckets keep versions; by default only in some seeds.
 	Versions bool
 	Locks    bool // as Versions; versions are locked, too
+	Mail     bool // only mail servers and their clients
 	Log      func(sched.Line)
 	Observe  func(net.Event) // sees every message
 	Window   [2]uint64       // events to record; see sched.Options
@@ -92,6 +93,7 @@ type Result struct {
 	History        *check.History
 	Items          *check.ItemHistory
 	Versions       *check.VersionHistory
+	Mail           *check.MailHistory
 	Trace          []string      // the events of Options.Window
 	Checks         []uint64      // hash checkpoints
 	begun          time.Duration // when the clients and the faults began
@@ -113,7 +115,7 @@ func Seed(seed uint64, o Options) *Result { return Run(Draw(seed, o), o) }
 // The result is a pure function of the plan. Of the options, only those for recording are used.
 func Run(p *Plan, o Options) *Result {
 	r := &Result{Seed: p.Seed, Plan: p, History: &check.History{},
-		Items: &check.ItemHistory{}, Versions: &check.VersionHistory{}}
+		Items: &check.ItemHistory{}, Versions: &check.VersionHistory{}, Mail: &check.MailHistory{}}
 	options, err := p.world(o)
 	if err != nil {
 		r.Err = err
@@ -129,7 +131,7 @@ func Run(p *Plan, o Options) *Result {
 	r.Err = run.all()
 	r.Hash, r.Events, r.Virtual = w.Sched.Hash(), w.Sched.EventCount(), w.Sched.Now()
 	r.Sometimes, r.Trace, r.Checks = w.Sched.Sometimes(), w.Sched.Events(), w.Sched.Checkpoints()
-	r.Ops = len(r.History.Ops) + len(r.Items.Ops) + len(r.Versions.Ops)
+	r.Ops = len(r.History.Ops) + len(r.Items.Ops) + len(r.Versions.Ops) + len(r.Mail.Ops)
 	return r
 }
 
@@ -149,6 +151,9 @@ type run struct {
 func (r *run) all() error {
 	if err := r.w.Form(); err != nil {
 		return fmt.Errorf("form the cluster: %w", err)
+	}
+	if r.plan.Config.Mail {
+		return r.mail()
 	}
 	var err error
 	if r.key, err = r.w.MakeBucket(bucketName); err != nil {
@@ -171,11 +176,8 @@ func (r *run) all() error {
 	if err := r.live(); err != nil {
 		return fmt.Errorf("without %v: %w", r.plan.Config.Victims, err)
 	}
-	r.faults.HealAll()
-	r.w.Wake()
-	settled := func() bool { return !r.faults.Busy() && r.w.Settled() }
-	if err := r.w.Sched.RunUntil(limit, settled); err != nil {
-		return fmt.Errorf("the layout change does not complete after the healing:%s\n%w", r.w.Progress(), err)
+	if err := r.heal(); err != nil {
+		return err
 	}
 	scrub(r.w)
 	if err := r.w.Sched.Run(r.settle()); err != nil {
@@ -185,6 +187,17 @@ func (r *run) all() error {
 		return fmt.Errorf("after everything was healed: %w", err)
 	}
 	return r.judge()
+}
+
+// heal ends all faults, and waits until all nodes are in sync with one layout.
+func (r *run) heal() error {
+	r.faults.HealAll()
+	r.w.Wake()
+	settled := func() bool { return !r.faults.Busy() && r.w.Settled() }
+	if err := r.w.Sched.RunUntil(limit, settled); err != nil {
+		return fmt.Errorf("the layout change does not complete after the healing:%s\n%w", r.w.Progress(), err)
+	}
+	return nil
 }
 
 // level sets the consistency level of the bucket, and waits until all nodes know it.

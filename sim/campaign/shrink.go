@@ -50,8 +50,11 @@ func Shrink(p *Plan, runs int, report func(string)) (*Plan, error) {
 }
 
 // size is the number of lines of a plan.
-func (p *Plan) size() int {
-	return len(p.Faults) + len(p.Ops) + len(p.Late) + len(p.Items) + len(p.Versions) + len(p.Config.Nodes)
+func (p *Plan) size() int { return len(p.Faults) + p.operations() + len(p.Config.Nodes) }
+
+// operations is the number of operations of all clients.
+func (p *Plan) operations() int {
+	return len(p.Ops) + len(p.Late) + len(p.Items) + len(p.Versions) + len(p.Mail)
 }
 
 // lines drops operations.
@@ -64,6 +67,7 @@ func (s *shrinker) lines() {
 	})
 	minimize(s, "operations on versions", s.best.Versions,
 		func(q *Plan, part []int) { q.Versions = pick(q.Versions, part) })
+	minimize(s, "mail steps", s.best.Mail, func(q *Plan, part []int) { q.Mail = pick(q.Mail, part) })
 	minimize(s, "late operations", s.best.Late, func(q *Plan, part []int) { q.Late = pick(q.Late, part) })
 	minimize(s, "operations", s.best.Ops, func(q *Plan, part []int) {
 		kept := pick(q.Ops, part)
@@ -122,7 +126,7 @@ func (s *shrinker) config() {
 		func(c *Config) { c.Compress = false }, func(c *Config) { c.EncodeSelf = false },
 		func(c *Config) { c.Jitter = 0 }, func(c *Config) { c.Gateways = nil },
 		func(c *Config) { c.Level = "" }, func(c *Config) { c.Resting = false },
-		func(c *Config) { c.Keep = 0 },
+		func(c *Config) { c.Keep = 0 }, func(c *Config) { c.MailFaults = 0 },
 	} {
 		q := s.best.clone()
 		if f(&q.Config); !q.Config.equal(&s.best.Config) && s.fails(q) {
@@ -197,6 +201,6 @@ func (s *shrinker) take(p *Plan, what string) {
 	s.best = p
 	if s.report != nil {
 		s.report(fmt.Sprintf("without some %s: %d faults, %d operations, %d nodes; %d runs left", what,
-			len(p.Faults), len(p.Ops)+len(p.Late)+len(p.Items)+len(p.Versions), len(p.Config.Nodes), s.runs))
+			len(p.Faults), p.operations(), len(p.Config.Nodes), s.runs))
 	}
 }

@@ -1,8 +1,10 @@
 package world
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"slices"
 
 	"granary/core/block"
 	"granary/core/kv"
@@ -30,6 +32,16 @@ func (w *World) Check() (all []check.Violation, err error) {
 func (w *World) inspectStore(r kv.Reader, m *Machine) (*node.Report, error) {
 	stopped := node.Stopped{Env: w.Env, KV: r, Disk: image{Image: m.Disk}, Content: true}
 	return stopped.Check(w.Env.Background())
+}
+
+// Holds reports whether a row or a block of the machine has a text, uncompressed.
+func (m *Machine) Holds(text string) (found bool) {
+	has := func(data []byte) bool { return bytes.Contains(data, []byte(text)) }
+	m.kv.Reader().Ascend(nil, nil, func(key, value []byte) bool {
+		found = has(key) || has(value)
+		return !found
+	})
+	return found || slices.ContainsFunc(m.Disk.Files(), func(h block.Hash) bool { return has(m.Disk.Peek(h)) })
 }
 
 // image reads a disk directly, in its current state.

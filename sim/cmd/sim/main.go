@@ -5,6 +5,7 @@
 //	sim -first F -seeds N    runs N seeds from F on; exits with 1 if any fails
 //	sim -shard 2/8 …         the second of eight parts of a campaign
 //	sim -items …             runs only the clients of K2V items
+//	sim -mail …              runs mail servers and their clients
 //	sim -always KIND,…       adds these kinds of faults to every seed
 //
 // With -shrink a failing seed or plan is made smaller. With -out DIR a full report is written: the report,
@@ -46,7 +47,7 @@ type flags struct {
 	calm, items  bool
 	resting      bool
 	versions     bool
-	locks        bool
+	locks, mail  bool
 	collect      bool
 	always       string
 }
@@ -70,6 +71,7 @@ func parse() (f flags) {
 	flag.BoolVar(&f.items, "items", false, "only K2V clients, and more of them")
 	flag.BoolVar(&f.versions, "versions", false, "buckets keep versions")
 	flag.BoolVar(&f.locks, "locks", false, "buckets keep versions, and some are locked")
+	flag.BoolVar(&f.mail, "mail", false, "only mail servers and their clients")
 	flag.BoolVar(&f.resting, "resting", false, "no anti-entropy until all is healed")
 	flag.BoolVar(&f.collect, "collect", false, "collect tombstones soon")
 	flag.StringVar(&f.always, "always", "", "kinds of faults that every seed has, comma-separated")
@@ -79,7 +81,7 @@ func parse() (f flags) {
 
 func (f *flags) options() campaign.Options {
 	o := campaign.Options{Calm: f.calm, Items: f.items, Resting: f.resting, Collect: f.collect,
-		Versions: f.versions, Locks: f.locks}
+		Versions: f.versions, Locks: f.locks, Mail: f.mail}
 	if f.mutant != "" {
 		o.Mutants = strings.Split(f.mutant, ",")
 	}

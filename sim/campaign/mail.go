@@ -1,0 +1,89 @@
+package campaign
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"granary/sim/fault"
+	"granary/sim/workload/messages"
+)
+
+// mailSpan is the virtual time in which mail clients work and faults happen. mailSteps is the number of their
+// steps in it.
+const (
+	mailSpan  = 40 * time.Second
+	mailSteps = 160
+)
+
+// drawMail draws a plan with three sites, a mail server in every node, and mail clients.
+func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
+	c, span := &p.Config, cmp.Or(o.Span, mailSpan)
+	c.drawNodes(stream(1))
+	c.draw(stream(2))
+	c.drawKeep(stream(7), o.Collect)
+	r := stream(10)
+	c.Mail, c.Zones, c.Nodes, c.Gateways = true, 3, []string{"a1", "b1", "c1"}, nil
+	if r.IntN(6) == 0 {
+		c.Nodes = append(c.Nodes, "a2")
+	}
+	c.Buggify, c.NoSync, c.Resting = r.IntN(8) > 0, false, o.Resting
+	p.Mail = messages.Draw(stream(11), cmp.Or(o.Ops, mailSteps), len(c.Nodes), span)
+	if o.Calm {
+		return
+	}
+	t, err := c.topology()
+	if err != nil {
+		panic(err) // drawn within bounds
+	}
+	c.MailFaults = []int{0, 5, 15, 40}[r.IntN(4)]
+	scope := fault.Scope{Topology: t, Length: span, Always: o.Always}
+	p.Faults = fault.Draw(r, scope, scope.Victims(r))
+}
+
+// mail runs a plan with mail. The faults of the plan happen on its first day.
+func (r *run) mail() error {
+	clients, err := messages.Start(messages.Config{World: r.w, Steps: r.plan.Mail,
+		Faults: r.plan.Config.MailFaults, History: r.Mail})
+	if err != nil {
+		return fmt.Errorf("add the user: %w", err)
+	}
+	r.begun = r.w.Sched.Now()
+	r.faults = fault.Start(r.w, r.plan.Faults)
+	r.Faults = r.faults.Counts()
+	for _, day := range clients.Days() {
+		if err := r.suspend(r.begun + time.Duration(day)*24*time.Hour); err != nil {
+			return err
+		}
+		if err := clients.Work(day); err != nil {
+			return fmt.Errorf("workload of day %d: %w", day, err)
+		}
+		if err := r.heal(); err != nil {
+			return err
+		}
+		if err := r.w.Sched.Run(grace); err != nil {
+			return err
+		}
+	}
+	if r.Violations, err = clients.End(); err != nil {
+		return fmt.Errorf("after everything was healed: %w", err)
+	}
+	return nil
+}
+
+// suspend pauses all machines until a time, which costs next to nothing. Their servers wake up with the views
+// and sessions of long ago.
+func (r *run) suspend(until time.Duration) error {
+	if until <= r.w.Sched.Now() {
+		return nil
+	}
+	for _, m := range r.w.Machines {
+		m.SetPaused(true)
+	}
+	err := r.w.Sched.Run(until - r.w.Sched.Now())
+	for _, m := range r.w.Machines {
+		m.SetPaused(false)
+	}
+	return err
+}

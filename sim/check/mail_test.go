@@ -1,0 +1,143 @@
+package check
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// mailStory reads operations, one after another, divided by semicolons. An operation is its kind, its mailbox
+// (one letter), and any of these words:
+//
+//	3=7, 3=7:seen   a message with UID 3 and text 7, and its flag
+//	+seen, -seen    a flag that is set or cleared
+//	?               no acknowledgement
+//	overlaps        it is called before the previous operation returns
+//	stale, final, if, session
+//	next/4, validity/2, box/2, modseq/5
+func mailStory(t *testing.T, story string) *MailHistory {
+	h := &MailHistory{}
+	for i, line := range strings.Split(story, ";") {
+		words := strings.Fields(line)
+		op := &MailOp{Kind: MailKind(words[0]), Name: words[1], Box: uint64(words[1][0]), Validity: 1,
+			Call: int64(10*i + 10), Return: int64(10*i + 15), Fresh: true}
+		if op.Kind == MailDelete || op.Kind == MailRename || op.Kind == MailRestore {
+			op.Box, op.Validity = 0, 0
+		}
+		for _, word := range words[2:] {
+			if err := op.readWord(word); err != nil {
+				t.Fatalf("%q: %v", word, err)
+			}
+		}
+		for _, m := range op.Messages {
+			if !strings.Contains(line, "next/") {
+				op.UIDNext = max(op.UIDNext, m.UID+1)
+			}
+		}
+		h.Ops = append(h.Ops, op)
+	}
+	return h
+}
+
+func (op *MailOp) readWord(word string) (err error) {
+	name, value, _ := strings.Cut(word, "/")
+	numbers := map[string]any{"next": &op.UIDNext, "validity": &op.Validity, "box": &op.Box,
+		"modseq": &op.ModSeq}
+	switch {
+	case numbers[name] != nil:
+		_, err = fmt.Sscan(value, numbers[name])
+	case word == "?":
+		op.Return = Forever
+	case word == "overlaps":
+		op.Call -= 7
+	case word == "stale":
+		op.Fresh = false
+	case word == "final":
+		op.Final = true
+	case word == "if":
+		op.Conditional = true
+	case word == "session":
+		op.Session = 1
+	case word[0] == '+':
+		op.Set = append(op.Set, word[1:])
+	case word[0] == '-':
+		op.Clear = append(op.Clear, word[1:])
+	default:
+		var m MailMessage
+		word, m.Flags, _ = strings.Cut(word, ":")
+		_, err = fmt.Sscanf(word, "%d=%d", &m.UID, &m.Text)
+		op.Messages = append(op.Messages, m)
+	}
+	return err
+}
+
+// TestMail has, for each rule, histories that break it, and similar ones that do not.
+func TestMail(t *testing.T) {
+	for _, c := range []struct {
+		want  Fault
+		story string
+	}{
+		{"", "add A 1=7; view A 1=7 final"},
+		{MailLost, "add A 1=7; view A final"},
+		{"", "add A 0=7 ?; view A final"},
+		{"", "add A 0=7 ?; view A; view A 1=7 2=7 final"},
+		{MailLost, "add A 1=7; view A; view A 1=7 final"},
+		{"", "add A 1=7; view A stale; view A 1=7 final"},
+		{"", "add A 1=7; view A overlaps; view A 1=7 final"},
+		{"", "add A 1=7; view A 5=7 final"}, // filed again
+		{"", "add A 1=7; expunge A 1=7 ?; view A final"},
+		{MailLost, "add A 1=7; add A 2=7; expunge A 1=7; expunge A 1=7; view A final"},
+		{"", "add A 1=7; move A 1=7 ?; add B 0=7 ?; view A final; view B 1=7 final"},
+		{MailLost, "add A 1=7; move A 1=7 ?; add B 0=7 ?; view A final; view B final"},
+		{"", "add A 1=7; empty A; view A final; view B 1=7 final"},
+		{MailLost, "empty A; add A 1=7; view A final; view B 1=7 final"},
+		{"", "add A 1=7; delete A"},
+		{MailLost, "add A 1=7; add B 1=8; delete A; view B final"},
+		{MailLost, "add A; add B; delete A"},
+		{MailLost, "add A 1=7; expunge A 1=7; restore -; view A final"},
+		{"", "add A 1=7; expunge A 1=7; restore - overlaps; view A final"},
+		{"", "add A 1=7; expunge A 1=7; restore -; view A 2=7 final"},
+
+		{MailGhost, "view A 1=7 final"},
+		{MailGhost, "add A 1=7; expunge A 1=7; view A 1=7 final"},
+		{"", "add A 1=7; expunge A 1=7; view A 1=7 stale; view A final"},
+
+		{MailReused, "add A 1=7 ?; add A 0=8 ?; view A 1=8 final"},
+		{"", "add A 1=7; add B 1=8; view A 1=7 final; view B 1=8 final"},
+
+		{MailBelow, "view A next/5; add A 4=7; view A 4=7 final"},
+		{"", "view A next/5; add A 4=7 overlaps; view A 4=7 final"},
+		{MailBelow, "add A 4=7; view A 4=7 next/4 final"},
+		{MailBelow, "view A modseq/5 session; view A modseq/4 session final"},
+		{MailBelow, "add A 1=7; view A 1=7 final; cache A final"},
+
+		{MailValidity, "view A; view A validity/2 final"},
+		{"", "view A; delete A; view A box/2 validity/2 final"},
+		{MailValidity, "view A; delete A; view A box/2 final"},
+
+		{MailDiffers, "add A 0=7 ?; view A 1=7 final; view A next/2 final"},
+		{MailDiffers, "view A modseq/5 final; view A modseq/6 final"},
+		{MailStale, "add A 1=7:seen; view A 1=7:seen final; cache A 1=7 final"},
+		{MailStale, "add A 1=7; expunge A 1=7; view A final; cache A 1=7 final"},
+
+		{MailFlags, "add A 1=7; view A 1=7:seen final"},
+		{MailFlags, "add A 1=7:seen; view A 1=7 final"},
+		{MailFlags, "add A 1=7; store A 1=7 +seen stale; view A 1=7 final"},
+		{"", "add A 1=7; store A 1=7 +seen ?; view A 1=7; view A 1=7:seen final"},
+		{MailFlags, "add A 1=7; store A 1=7 +seen; store A 1=7 -seen; view A 1=7:seen final"},
+		{"", "add A 1=7; store A 1=7 +seen; store A 1=7 -seen overlaps; view A 1=7:seen final"},
+		{"", "add A 1=7; store A 1=7 +seen; store A 1=7 -seen stale; view A 1=7:seen final"},
+		{MailFlags, "add A 1=7; store A 1=7 +seen if; store A 1=7 +seen if; view A 1=7:seen final"},
+		{"", "add A 1=7; store A 1=7 +seen if ?; store A 1=7 +seen if; view A 1=7:seen final"},
+	} {
+		var got []Fault
+		for _, v := range Mail(mailStory(t, c.story)) {
+			got = append(got, v.Fault)
+		}
+		if got = slices.Compact(got); c.want == "" && got != nil ||
+			c.want != "" && !slices.Equal(got, []Fault{c.want}) {
+			t.Errorf("%s: %q, want %q", c.story, got, c.want)
+		}
+	}
+}
