@@ -2,9 +2,9 @@ package imap
 
 import (
 	"context"
-	"errors"
 	"net/netip"
 
+	"granary/core/fair"
 	"granary/core/mail"
 	"granary/core/rt"
 )
@@ -39,12 +39,69 @@ type Options struct {
 	Version string
 }
 
+const (
+	// sessionsMax is how many connections one user may have at a server.
+	sessionsMax = 50
+	// memoryMin is the least size of each budget of memory, in bytes.
+	memoryMin = 256 << 20
+)
+
 // Server serves IMAP. Safe for concurrent use.
-type Server struct{}
+type Server struct {
+	env     rt.Env
+	options Options
+	// messageMax is the size of the longest message, in bytes.
+	messageMax int64
+	// transfers is the memory for large literals in both directions. Clients decide how long it is held, so
+	// each user has a share, and nobody waits for it.
+	transfers *fair.Semaphore
+	// searches is the memory for the messages that SEARCH reads.
+	searches *rt.Semaphore
+	buffers  rt.Pool // of output
+
+	lock     rt.Locker
+	sessions map[string]int // by the address of the user
+}
 
 // New returns a Server for the mail in a store.
-func New(env rt.Env, store *mail.Store, o Options) *Server { return &Server{} }
+func New(env rt.Env, store *mail.Store, o Options) *Server {
+	if o.Login == nil {
+		o.Login = func(ctx context.Context, _ Conn, address, password string) (*mail.Account, error) {
+			return store.Login(ctx, address, password)
+		}
+	}
+	memory := max(memoryMin, 4*store.MessageMax())
+	return &Server{
+		env: env, options: o, messageMax: store.MessageMax(),
+		transfers: fair.NewSemaphore(env, memory), searches: rt.NewSemaphore(env, memory),
+		buffers: env.NewPool(), lock: env.NewLock(), sessions: map[string]int{},
+	}
+}
 
 // Serve serves one connection until the client leaves or ctx ends; then it says BYE. The caller closes the
 // connection. The error is for a debug log: it is nil after LOGOUT, and when the client hangs up.
-func (s *Server) Serve(ctx context.Context, conn Conn) error { return errors.New("to do") }
+func (s *Server) Serve(ctx context.Context, conn Conn) error {
+	session := newSession(ctx, s, conn)
+	defer session.close()
+	return session.end(session.serve())
+}
+
+// enter counts a session of a user, unless the user has too many.
+func (s *Server) enter(user string) bool {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	if s.sessions[user] == sessionsMax {
+		return false
+	}
+	s.sessions[user]++
+	return true
+}
+
+// leave undoes enter.
+func (s *Server) leave(user string) {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	if s.sessions[user]--; s.sessions[user] == 0 {
+		delete(s.sessions, user)
+	}
+}
