@@ -47,12 +47,13 @@ func (s *scanner) appendMailbox(list []address) []address {
 	}
 	start := *s
 	a := address{name: s.phrase()}
+	nameOnly := (s.rest == "" || s.at(',')) && (start.at('"') || strings.Contains(a.name, " "))
 	if s.accept('<') {
 		a.route = s.route()
 		if a.mailbox, a.domain = s.localAndDomain(); !s.accept('>') {
 			a.domain = malformed
 		}
-	} else {
+	} else if !nameOnly {
 		*s = start
 		s.comment = ""
 		a.mailbox, a.domain = s.localAndDomain()

@@ -95,14 +95,16 @@ func lookup(header []byte, name string) []byte {
 }
 
 // AppendFields appends the fields of a header that have one of some names, in any case, and an empty line:
-// HEADER.FIELDS. With not, it appends the other fields: HEADER.FIELDS.NOT. A header without an empty line gets
-// none (RFC 9051 §6.4.5.1).
+// HEADER.FIELDS. With not, it appends the other fields: HEADER.FIELDS.NOT.
 func AppendFields(dst, header []byte, names []string, not bool) []byte {
 	size := 0
 	for f := range Fields(header) {
 		if size += len(f.Raw); slices.ContainsFunc(names, f.Is) != not {
 			dst = append(dst, f.Raw...)
 		}
+	}
+	if size == len(header) && !not {
+		return append(dst, "\r\n"...)
 	}
 	return append(dst, firstLine(header[size:])...)
 }

@@ -2,7 +2,6 @@ package mime
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,7 +35,9 @@ func (m media) is(main, sub string) bool {
 }
 
 // equalFold reports whether a text is an ASCII word, in any case.
-func equalFold(text, word string) bool { return len(text) == len(word) && strings.EqualFold(text, word) }
+func equalFold(text, word string) bool {
+	return len(text) == len(word) && strings.EqualFold(text, word)
+}
 
 // encoding returns the transfer encoding of a part.
 func (p *Part) encoding() string {
@@ -81,7 +82,7 @@ func (s *scanner) params() params {
 	}
 }
 
-// continuation is a piece of a long parameter: name*0, name*1* and so on (RFC 2231 §3).
+// continuation is a piece of a long parameter: name*, or name*0, name*1* and so on (RFC 2231 §3).
 type continuation struct {
 	param
 	base     string
@@ -97,8 +98,8 @@ func joinContinuations(list params) params {
 		if !ok {
 			return false
 		}
-		number, extended := strings.CutSuffix(number, "*")
-		index, err := strconv.ParseUint(number, 10, 16)
+		extended := strings.HasSuffix(p.name, "*")
+		index, err := strconv.ParseUint(cmp.Or(strings.TrimSuffix(number, "*"), "0"), 10, 16)
 		if err == nil {
 			pieces = append(pieces, continuation{p, base, int(index), extended})
 		}
@@ -136,13 +137,10 @@ func appendJoined(list params, pieces []continuation) params {
 		}
 	}
 	for _, p := range pieces {
-		for _, c := range []byte(p.value) {
-			if extended && !p.extended && (c <= ' ' || c > '~' || strings.IndexByte(tokenSpecials+"*'%", c) >= 0) {
-				value = fmt.Appendf(value, "%%%02X", c)
-			} else {
-				value = append(value, c)
-			}
+		if extended && !p.extended {
+			p.value = strings.ReplaceAll(p.value, "%", "%25")
 		}
+		value = append(value, p.value...)
 	}
 	return append(list, param{name, string(value)})
 }

@@ -92,17 +92,25 @@ func (p *parser) multipart(part *Part, boundary string, inner place) delimiter {
 	}
 	p.boundaries = p.boundaries[:level]
 	if next.level == level {
+		part.End = int64(next.end)
 		return p.nextDelimiter(next.end)
 	}
 	return next
 }
 
-// finish sets the end of a part. The line end before a delimiter belongs to the delimiter, unless the header
-// or a child has it.
+// finish sets the end of a part. The line end before a delimiter belongs to the delimiter (RFC 2046 §5.1.1),
+// unless it ends another delimiter.
 func (p *parser) finish(part *Part, next delimiter) {
-	part.End = int64(next.start)
+	text := p.message[part.Header:next.start]
 	if next.level >= 0 {
-		part.End = max(part.Body, int64(len(trimLineEnd(p.message[:next.start]))))
+		text = trimLineEnd(text)
+	}
+	part.End = max(part.End, part.Header+int64(len(text)))
+	if int64(next.start) == part.Body { // the header may lose its last line end
+		part.Body = part.End
+		if part.kind == enclosing {
+			*part.Parts[0] = Part{Header: part.End, Body: part.End, End: part.End}
+		}
 	}
 	if n := len(part.Parts); n > 0 {
 		part.End = max(part.End, part.Parts[n-1].End)

@@ -47,11 +47,8 @@ func firstLines(body []byte, n int) []byte {
 // firstText returns the first part that is text and no attachment, or nil. Of alternatives it prefers plain text.
 func (p *Part) firstText() *Part {
 	m := p.media()
-	if p.kind == leaf && m.is("text", "") {
-		s := newScanner(lookup(p.fields, "Content-Disposition"))
-		if !equalFold(s.word(tokenSpecials), "attachment") {
-			return p
-		}
+	if disposition, _ := p.disposition(); p.kind == leaf && m.is("text", "") && !equalFold(disposition, "attachment") {
+		return p
 	}
 	var first *Part
 	for _, child := range p.Parts {

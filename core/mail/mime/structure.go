@@ -86,14 +86,25 @@ func appendParams(dst []byte, list params) []byte {
 	return closeList(dst)
 }
 
+// disposition returns the value of the last Content-Disposition.
+func (p *Part) disposition() (string, params) {
+	var value []byte
+	for f := range Fields(p.fields) {
+		if f.Is("Content-Disposition") {
+			value = f.Value
+		}
+	}
+	s := newScanner(value)
+	return s.word(tokenSpecials), s.params()
+}
+
 func (p *Part) appendDisposition(dst []byte) []byte {
-	s := newScanner(lookup(p.fields, "Content-Disposition"))
-	disposition := s.word(tokenSpecials)
+	disposition, list := p.disposition()
 	if disposition == "" {
 		return append(dst, "NIL"...)
 	}
 	dst = appendString(append(dst, '('), disposition)
-	return append(appendParams(append(dst, ' '), s.params()), ')')
+	return append(appendParams(append(dst, ' '), list), ')')
 }
 
 func (p *Part) appendLanguages(dst []byte) []byte {

@@ -1,0 +1,153 @@
+//go:build linux
+
+// Command compare gives messages to Dovecot and to core/mail/mime, and compares their answers: ENVELOPE, BODY,
+// BODYSTRUCTURE, every section, PREVIEW and the sent date. It fails if they differ otherwise than
+// known.txt says. Line ends become CRLF first, since Dovecot converts them and granary does not.
+//
+//	go run ./bench/mail/compare [-v] [FILE...]
+//
+// Without files it takes the package's own messages, those of Python (Debian's libpython3.11-testsuite), and
+// those of the Go module enmime, which it downloads.
+package main
+
+import (
+	"bytes"
+	"context"
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"granary/bench/dovecot"
+	"granary/bench/mail/client"
+)
+
+//go:embed known.txt
+var known string
+
+const (
+	enmime         = "github.com/jhillyerd/enmime/v2@v2.5.0"
+	user, password = "compare@example.org", "compare"
+)
+
+func main() {
+	if err := run(); err != nil {
+		fmt.Fprintln(os.Stderr, "compare:", err)
+		os.Exit(1)
+	}
+}
+
+func run() (err error) {
+	verbose := flag.Bool("v", false, "print known differences too")
+	flag.Parse()
+	files := flag.Args()
+	if len(files) == 0 {
+		if files, err = corpus(); err != nil {
+			return err
+		}
+	}
+	server, err := dovecot.Start(context.Background(), dovecot.Options{Users: map[string]string{user: password}})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, server.Close()) }()
+	conn, err := net.Dial("tcp", server.IMAP)
+	if err != nil {
+		return err
+	}
+	session, err := client.Login(conn, user, password)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+	if _, err := session.Do("SELECT INBOX"); err != nil {
+		return err
+	}
+	return compareAll(session, files, *verbose)
+}
+
+// corpus returns the paths of the published messages.
+func corpus() ([]string, error) {
+	download := exec.Command("go", "mod", "download", "-json", enmime)
+	download.Dir = os.TempDir() // outside our module, whose go.sum must not change
+	out, err := download.Output()
+	var module struct{ Dir string }
+	if err := errors.Join(err, json.Unmarshal(out, &module)); err != nil {
+		return nil, fmt.Errorf("download of %s: %w", enmime, err)
+	}
+	var files []string
+	for _, pattern := range []string{"core/mail/mime/testdata/*.eml",
+		"/usr/lib/python3.11/test/test_email/data/msg_*.txt", module.Dir + "/testdata/*/*.raw"} {
+		found, err := filepath.Glob(pattern)
+		if len(found) == 0 {
+			return nil, errors.Join(err, fmt.Errorf("no %s: run this in the root of the repository, and "+
+				"install libpython3.11-testsuite", pattern))
+		}
+		files = append(files, found...)
+	}
+	return files, nil
+}
+
+func compareAll(session *client.IMAP, files []string, verbose bool) error {
+	var asked, different, unknown int
+	for _, file := range files {
+		message, err := os.ReadFile(file)
+		if err != nil {
+			return err
+		}
+		message = bytes.ReplaceAll(message, []byte("\r\n"), []byte("\n"))
+		message = bytes.ReplaceAll(message, []byte("\n"), []byte("\r\n"))
+		if err := session.Append("INBOX", message); err != nil {
+			return fmt.Errorf("%s: %w", file, err)
+		}
+		for _, q := range questions(message) {
+			theirs, err := q.ask(session)
+			if err != nil {
+				return fmt.Errorf("%s: %w", file, err)
+			}
+			if asked++; theirs == q.ours {
+				continue
+			}
+			different++
+			listed := isKnown(filepath.Base(file), q.item)
+			if !listed {
+				unknown++
+			}
+			if !listed || verbose {
+				printDifference(filepath.Base(file), q, theirs)
+			}
+		}
+	}
+	fmt.Printf("%d messages, %d answers, %d differences\n", len(files), asked, different)
+	if unknown > 0 {
+		return fmt.Errorf("%d differences are not in known.txt", unknown)
+	}
+	return nil
+}
+
+// isKnown reports whether known.txt has a line with the name of a file and an item.
+func isKnown(name, item string) bool {
+	for line := range strings.Lines(known) {
+		if words := strings.Fields(line); slices.Index(words, name) == 0 && slices.Contains(words, item) {
+			return true
+		}
+	}
+	return false
+}
+
+// printDifference prints two answers from shortly before their first difference.
+func printDifference(name string, q question, theirs string) {
+	same := 0
+	for same < min(len(theirs), len(q.ours)) && theirs[same] == q.ours[same] {
+		same++
+	}
+	from := max(0, same-30)
+	fmt.Printf("%s %s\n  Dovecot %.110q\n  granary %.110q\n", name, q.item, theirs[from:], q.ours[from:])
+}
