@@ -52,8 +52,8 @@ mutants: ## protocol steps broken on purpose, each of which a test must notice
 	$(GO) run ./sim/cmd/mutants
 
 clients: ## clients that people run, on three nodes of which one is killed, and the tests of other projects
-	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
-	$(GO) run ./bench/clients -granary $(BIN)/granary $(if $(ONLY),-only $(ONLY))
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan
+	$(GO) run ./bench/clients -granary $(BIN)/granary -wan $(BIN)/wan $(if $(ONLY),-only $(ONLY))
 
 bench: ## throughput, CPU per operation and memory of real processes, and of the simulator
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary

@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 // client is a program that stores files.
@@ -46,6 +48,25 @@ var vaults = []vault{
 	{client: attacked(shell("rclone", "go", "`provider = Other`, `endpoint`"))},
 	{client: attacked(python("veeam", byEnvironment)), retains: true},
 }
+
+// mailClients read and change mail.
+var mailClients = []mailClient{
+	{"mbsync", "mail", "`SSLType STARTTLS`, `Sync All`, `Expunge Both`, `CopyArrivalDate yes`",
+		[]string{"seed", "look", "change", "meddle", "resync", "push_failover", "pull", "state"}},
+	{"offlineimap3", "mail", "`starttls = yes`, `maxconnections = 3`, `idlefolders`", daily},
+	{"mutt", "mail", "`imap_idle`, `imap_qresync`, `imap_deflate`, `header_cache`", daily},
+	{"aerc", "mail", "`source = imap://`", daily},
+	{"curl", "mail", "`--ssl-reqd`", []string{"seed", "look", "change", "meddle", "resync", "state"}},
+	{"imaplib", "mail", "`starttls`, `AUTHENTICATE PLAIN`", daily},
+	{"imapclient", "imapclient", "`starttls`, `CONDSTORE`", daily},
+	{"go-imap", "go-imap", "`DialStartTLS`, `IMAP4rev2` if offered, `CONDSTORE`, pipelining", daily},
+	{"imapflow", "imapflow", "`doSTARTTLS`, `qresync`, `COMPRESS`", daily},
+	{"transcript", "mail", "commands as they are on the wire", []string{"seed", "login", "mailboxes", "fetch",
+		"search", "store", "append", "modseq", "sessions", "syntax", "state"}},
+}
+
+// daily are the steps of most mail clients.
+var daily = []string{"seed", "look", "change", "meddle", "resync", "idle", "state"}
 
 func attacked(c client) client {
 	c.name += "-vault"

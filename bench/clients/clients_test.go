@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -53,5 +55,27 @@ func TestJudge(t *testing.T) {
 	want := "get fails\ngone did not run, but known.txt has it\nversions passes, but known.txt has it"
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
+// A run fails for a difference from Dovecot that is not named exactly, and for a named one that is gone.
+func TestDifferences(t *testing.T) {
+	const dovecot = "> list\na\nb\n> count\n2\n"
+	const named = "A reason.\n> mutt: count\n- 2\n+ 3\n> curl: list\n- a\n"
+	for _, c := range []struct{ name, granary, named, want string }{
+		{"equal", dovecot, "", ""},
+		{"named", "> list\na\nb\n> count\n3\n", named, ""},
+		{"not named", "> list\na\nb\n> count\n3\n", "", "> mutt: count\n- 2\n+ 3\n"},
+		{"named otherwise", "> list\na\nb\n> count\n4\n", named, "> mutt: count\n- 2\n+ 4\n"},
+		{"gone", dovecot, named, "is gone:\n> mutt: count"},
+		{"no reason", dovecot, "> curl: list\n- a\n", "no reason"},
+		{"twice", "> list\na\na\nb\n> count\n2\n", "", "> mutt: list\n+ a\n"},
+		{"order", "> list\nb\na\n> count\n2\n", "", "> mutt: list\n- a\n- b\n+ b\n+ a\n"},
+		{"ends early", "> list\na\nb\n", "", "section 2"},
+	} {
+		err := judgeDifferences("mutt", differences("mutt", dovecot, c.granary), c.named)
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want %q", c.name, err, c.want)
+		}
 	}
 }

@@ -1,6 +1,9 @@
+//go:build linux
+
 // Command clients runs popular S3 clients and libraries against a cluster of three real processes, two of
-// which are killed and restarted all the time. It also runs the object-store tests of other projects. It
-// prints a line for each, writes it into the docs, and ends with a summary.
+// which are killed and restarted all the time. It compares what mail clients see there and at Dovecot. It also
+// runs the object-store tests of other projects. It prints a line for each, writes it into the docs, and ends
+// with a summary.
 //
 // DESIGN.md says what a client does, how to add one, and how to list a known failure of a suite.
 package main
@@ -28,7 +31,7 @@ func main() {
 	}
 }
 
-// trial is a client, a race, a vault or a suite.
+// trial is a client, a race, a vault, a mail client or a suite.
 type trial interface {
 	// label is its name, in the docs and for -only.
 	label() string
@@ -43,9 +46,10 @@ func run(ctx context.Context) error {
 		return err
 	}
 	flag.StringVar(&s.binary, "granary", "bin/granary", "path of the binary")
+	flag.StringVar(&s.wan, "wan", "bin/wan", "path of the binary of netsim/cmd/wan, for mail")
 	flag.StringVar(&s.cache, "cache", filepath.Join(cache, "granary-clients"), "where clients are installed")
-	flag.IntVar(&s.count, "files", 1000, "small files that each client stores")
-	only := flag.String("only", "", "what to run, separated by commas; empty: all of "+
+	flag.IntVar(&s.count, "files", 1000, "small files that each client stores, and messages of mbsync")
+	only := flag.String("only", "", "what to run, separated by commas; mail: all mail clients; empty: all of "+
 		strings.Join(labels(), ","))
 	keep := flag.Bool("keep", false, "keep data folders and logs")
 	flag.Parse()
@@ -54,7 +58,7 @@ func run(ctx context.Context) error {
 	}
 	var passed, failed int
 	for _, t := range trials() {
-		if *only != "" && !slices.Contains(strings.Split(*only, ","), t.label()) {
+		if !chosen(t, *only) {
 			continue
 		}
 		began := time.Now()
@@ -83,6 +87,13 @@ func run(ctx context.Context) error {
 	return nil
 }
 
+// chosen reports whether -only names a trial.
+func chosen(t trial, only string) bool {
+	_, isMail := t.(*mailClient)
+	names := strings.Split(only, ",")
+	return only == "" || slices.Contains(names, t.label()) || isMail && slices.Contains(names, "mail")
+}
+
 func verdict(err error) string {
 	if err != nil {
 		return "FAIL"
@@ -90,7 +101,7 @@ func verdict(err error) string {
 	return "PASS"
 }
 
-// trials returns all clients, races, vaults and suites, in this order.
+// trials returns all clients, races, vaults, mail clients and suites, in this order.
 func trials() (all []trial) {
 	for i := range clients {
 		all = append(all, &clients[i])
@@ -100,6 +111,9 @@ func trials() (all []trial) {
 	}
 	for i := range vaults {
 		all = append(all, &vaults[i])
+	}
+	for i := range mailClients {
+		all = append(all, &mailClients[i])
 	}
 	for i := range suites {
 		all = append(all, &suites[i])

@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -16,6 +18,7 @@ import (
 // scene is the state that clients and suites share.
 type scene struct {
 	binary string // of granary
+	wan    string // the binary of netsim/cmd/wan
 	source string // the folder of this program's source
 	cache  string // installed programs, kept between runs
 	folder string // data, logs and files of this run
@@ -25,10 +28,11 @@ type scene struct {
 
 // prepare makes the files that clients store.
 func (s *scene) prepare() error {
-	var errs [3]error
+	var errs [4]error
 	s.source, errs[0] = filepath.Abs("bench/clients")
 	s.binary, errs[1] = filepath.Abs(s.binary)
 	s.folder, errs[2] = os.MkdirTemp("", "granary-clients-")
+	s.wan, errs[3] = filepath.Abs(s.wan)
 	err := errors.Join(errs[:]...)
 	if err == nil {
 		err = makeFiles(s.files(), s.count)

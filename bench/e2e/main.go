@@ -2,7 +2,8 @@
 // the clients saw. It prints a line for every step, and a summary at the end. It exits with 1 if a step
 // failed.
 //
-// It always uses minio-go, and the aws CLI, boto3, rclone, s3cmd and restic if they are installed.
+// It always uses minio-go, and the aws CLI, boto3, rclone, s3cmd, restic, mbsync and swaks if they are
+// installed.
 package main
 
 import (
@@ -77,6 +78,7 @@ var stories = []struct {
 	{"join", joinStory},
 	{"grow", growStory},
 	{"upgrade", upgradeStory},
+	{"mail", mailStory},
 	{"kill", killStory},
 }
 

@@ -1,0 +1,162 @@
+// Command goimap runs one step of the mail scenario with the client of go-imap: goimap STEP.
+// ../../DESIGN.md says what the steps do.
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"github.com/emersion/go-imap/v2"
+	"github.com/emersion/go-imap/v2/imapclient"
+)
+
+// session is a connection, and the numbers of messages that the server tells it unasked.
+type session struct {
+	*imapclient.Client
+	exists chan uint32
+}
+
+func main() {
+	log.SetFlags(log.Lshortfile)
+	if os.Args[1] == "version" {
+		info, _ := debug.ReadBuildInfo()
+		isClient := func(m *debug.Module) bool { return m.Path == "github.com/emersion/go-imap/v2" }
+		fmt.Println(info.Deps[slices.IndexFunc(info.Deps, isClient)].Version[1:])
+		return
+	}
+	s := session{exists: make(chan uint32, 100)}
+	s.Client = must(imapclient.DialStartTLS(os.Getenv("IMAP"), &imapclient.Options{
+		UnilateralDataHandler: &imapclient.UnilateralDataHandler{
+			Mailbox: func(m *imapclient.UnilateralDataMailbox) {
+				if m.NumMessages != nil {
+					s.exists <- *m.NumMessages
+				}
+			}}}))
+	check(s.Login(os.Getenv("ADDRESS"), os.Getenv("PASSWORD")).Wait())
+	if s.Caps().Has(imap.CapIMAP4rev2) {
+		must(s.Enable(imap.CapIMAP4rev2).Wait())
+	}
+	map[string]func(){"look": s.look, "change": s.change, "resync": s.resync, "idle": s.idle}[os.Args[1]]()
+	check(s.Logout().Wait())
+}
+
+func check(err error) {
+	if err != nil {
+		log.Panic(err)
+	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
+
+func show(title string, values ...any) {
+	fmt.Println(">", title)
+	for _, v := range values {
+		fmt.Printf("%s\n", must(json.Marshal(v)))
+	}
+}
+
+func flags(m *imapclient.FetchMessageBuffer) []imap.Flag {
+	isRecent := func(f imap.Flag) bool { return f == `\Recent` }
+	return slices.Sorted(slices.Values(slices.DeleteFunc(m.Flags, isRecent)))
+}
+
+func (s session) inbox() *imap.SelectData {
+	return must(s.Select("INBOX", &imap.SelectOptions{CondStore: true}).Wait())
+}
+
+var everyUID = imap.UIDSet{{Start: 1}}
+
+func (s session) look() {
+	var mailboxes []string
+	status := &imap.StatusOptions{NumMessages: true, NumUnseen: true, Size: true}
+	for _, m := range must(s.List("", "*", &imap.ListOptions{ReturnStatus: status}).Collect()) {
+		mailboxes = append(mailboxes,
+			fmt.Sprintln(m.Mailbox, *m.Status.NumMessages, *m.Status.NumUnseen, *m.Status.Size))
+	}
+	show("mailboxes", slices.Sorted(slices.Values(mailboxes)))
+	s.inbox()
+	// These three are sent before any answer is read.
+	structures := s.Fetch(everyUID, &imap.FetchOptions{Envelope: true, Flags: true, RFC822Size: true,
+		InternalDate: true, BodyStructure: &imap.FetchItemBodyStructure{Extended: true}})
+	noodles := s.UIDSearch(&imap.SearchCriteria{Body: []string{"noodles"}}, &imap.SearchOptions{ReturnAll: true})
+	unseen := s.UIDSearch(&imap.SearchCriteria{NotFlag: []imap.Flag{imap.FlagSeen}},
+		&imap.SearchOptions{ReturnMin: true, ReturnMax: true, ReturnCount: true})
+	for _, m := range must(structures.Collect()) {
+		show(fmt.Sprint("message ", m.UID), flags(m), m.RFC822Size, m.InternalDate, m.Envelope, m.BodyStructure)
+	}
+	found := must(unseen.Wait())
+	show("searches", must(noodles.Wait()).AllUIDs(), found.Min, found.Max, found.Count)
+	part := &imap.FetchItemBodySection{Part: []int{2}, Peek: true}
+	options := &imap.FetchOptions{BodySection: []*imap.FetchItemBodySection{part}}
+	for _, m := range must(s.Fetch(imap.UIDSetNum(2, 3, 5), options).Collect()) {
+		show(fmt.Sprint("part 2 of ", m.UID), fmt.Sprintf("%x", sha256.Sum256(m.FindBodySection(part))))
+	}
+}
+
+func (s session) change() {
+	check(s.Create("Größen", nil).Wait())
+	var appends []*imapclient.AppendCommand
+	for i := range 20 {
+		text := fmt.Sprintf("Subject: Pipelined %d\r\n\r\nOne of many.\r\n", i)
+		a := s.Append("Größen", int64(len(text)), &imap.AppendOptions{Time: time.Unix(1740000000, 0)})
+		must(a.Write([]byte(text)))
+		check(a.Close())
+		appends = append(appends, a)
+	}
+	var uids []imap.UID
+	for _, a := range appends {
+		uids = append(uids, must(a.Wait()).UID)
+	}
+	show("appended", uids)
+	s.inbox()
+	add := func(f imap.Flag) *imap.StoreFlags {
+		return &imap.StoreFlags{Op: imap.StoreFlagsAdd, Silent: true, Flags: []imap.Flag{f}}
+	}
+	check(s.Store(imap.UIDSetNum(2, 4), add(imap.FlagAnswered), nil).Close())
+	moved := must(s.Move(imap.UIDSetNum(7), "Archive").Wait())
+	show("moved", moved.SourceUIDs.String(), moved.DestUIDs.String())
+	check(s.Store(imap.UIDSetNum(8), add(imap.FlagDeleted), nil).Close())
+	show("expunged", must(s.UIDExpunge(imap.UIDSetNum(8)).Collect()))
+	check(os.WriteFile("cache.json", must(json.Marshal(s.inbox())), 0o600))
+}
+
+func (s session) resync() {
+	var before imap.SelectData
+	check(json.Unmarshal(must(os.ReadFile("cache.json")), &before))
+	now := s.inbox()
+	if now.UIDValidity != before.UIDValidity || now.HighestModSeq <= before.HighestModSeq {
+		log.Panicf("SELECT said %+v, and now says %+v", before, now)
+	}
+	show("counts", now.NumMessages, now.UIDNext)
+	options := &imap.FetchOptions{Flags: true, ChangedSince: before.HighestModSeq}
+	for _, m := range must(s.Fetch(everyUID, options).Collect()) {
+		show(fmt.Sprint("changed ", m.UID), flags(m), m.ModSeq > before.HighestModSeq)
+	}
+}
+
+func (s session) idle() {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	s.inbox()
+	idle := must(s.Idle())
+	check(exec.CommandContext(ctx, os.Getenv("MAIN"), "swaks", "deliver", "Delivered during IDLE").Run())
+	select {
+	case count := <-s.exists:
+		show("told during IDLE", count)
+	case <-ctx.Done():
+		log.Panic("IDLE told nothing")
+	}
+	check(idle.Close())
+	check(idle.Wait())
+}

@@ -1,0 +1,167 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"granary/bench/cluster"
+)
+
+const (
+	mailUser     = "alice@example.org"
+	mailPassword = "correct-horse-battery"
+)
+
+// mbsyncrc takes host, port, user, password and a maildir. mbsync fails if UIDVALIDITY changes.
+const mbsyncrc = `IMAPStore far
+Host %s
+Port %s
+User %s
+Pass %s
+SSLType None
+AuthMechs LOGIN
+
+MaildirStore near
+Inbox %s
+
+Channel inbox
+Far :far:
+Near :near:
+Create Near
+Expunge Both
+SyncState *
+`
+
+// postOffice is a cluster that serves mail.
+type postOffice struct {
+	*cluster.Cluster
+	folder     string
+	imap, lmtp []string // host:port of each node
+}
+
+// mailStory syncs one mailbox through changing nodes, of which one is killed.
+func mailStory(ctx context.Context, s *scene) {
+	s.chapter("Mail on three nodes, of which one is killed")
+	absent := false
+	for _, program := range []string{"mbsync", "swaks"} {
+		if _, err := exec.LookPath(program); err != nil {
+			s.missing(program)
+			absent = true
+		}
+	}
+	if absent {
+		return
+	}
+	p := &postOffice{folder: filepath.Join(s.folder, "mail")}
+	s.client("mbsync with swaks", func() {
+		_ = s.step("three nodes serve mail for a user", func() error { return p.open(ctx, s.binary) }) &&
+			s.step("each node takes a message by LMTP, and mbsync fetches all from the first", func() error {
+				return errors.Join(p.deliver(ctx, 0, "one"), p.deliver(ctx, 1, "two"),
+					p.deliver(ctx, 2, "three"), p.sync(ctx, 0, "laptop", "one:", "three:", "two:"))
+			}) &&
+			s.step("that node is killed: mbsync goes on at another, in both directions", func() error {
+				return errors.Join(p.Nodes[0].Kill(ctx), p.deliver(ctx, 1, "four"), p.work("laptop"),
+					p.sync(ctx, 2, "laptop", afterWork...))
+			}) &&
+			s.step("the node comes back, and has all changes", func() error {
+				_, err := p.Nodes[0].Restart(ctx)
+				return errors.Join(err, p.sync(ctx, 0, "desktop", afterWork...))
+			})
+	})
+	if p.Cluster != nil {
+		s.step("SIGTERM ends all three cleanly", func() error { return errors.Join(p.Stop(ctx), p.Close()) })
+	}
+}
+
+func (p *postOffice) open(ctx context.Context, binary string) error {
+	ports, err := cluster.FreePorts(6)
+	if err != nil {
+		return err
+	}
+	p.imap, p.lmtp = ports[:3], ports[3:]
+	node := func(i int) cluster.Options {
+		return cluster.Options{Binary: binary, Folder: p.folder,
+			Env: []string{"GRANARY_MAIL_IMAP_LISTEN=" + p.imap[i], "GRANARY_MAIL_LMTP_LISTEN=" + p.lmtp[i]}}
+	}
+	if p.Cluster, err = cluster.Init(ctx, node(0), 3); err != nil {
+		return err
+	}
+	if err := errors.Join(p.Grow(ctx, node(1)), p.Grow(ctx, node(2)), p.WaitReady(ctx)); err != nil {
+		return err
+	}
+	return p.Nodes[0].AddMailUser(ctx, mailUser, mailPassword)
+}
+
+func runProgram(ctx context.Context, program string, args ...string) error {
+	if out, err := exec.CommandContext(ctx, program, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", program, err, out)
+	}
+	return nil
+}
+
+func (p *postOffice) deliver(ctx context.Context, node int, subject string) error {
+	return runProgram(ctx, "swaks", "--protocol", "LMTP", "--server", p.lmtp[node], "--to", mailUser,
+		"--from", "bob@example.net", "--header", "Subject: "+subject)
+}
+
+// sync syncs a maildir through a node. Then it must have the wanted messages, each as SUBJECT:FLAGS.
+func (p *postOffice) sync(ctx context.Context, node int, maildir string, want ...string) error {
+	host, port, _ := net.SplitHostPort(p.imap[node])
+	path := filepath.Join(p.folder, maildir)
+	config := fmt.Appendf(nil, mbsyncrc, host, port, mailUser, mailPassword, path)
+	if err := os.WriteFile(path+".conf", config, 0o600); err != nil {
+		return err
+	}
+	if err := runProgram(ctx, "mbsync", "--config", path+".conf", "inbox"); err != nil {
+		return err
+	}
+	files, err := p.messages(maildir)
+	var got []string
+	for file, subject := range files {
+		_, flags, _ := strings.Cut(file, ":2,")
+		got = append(got, subject+":"+flags)
+	}
+	if slices.Sort(got); err == nil && !slices.Equal(got, want) {
+		err = fmt.Errorf("%s has %q, want %q", maildir, got, want)
+	}
+	return err
+}
+
+var subjectField = regexp.MustCompile(`(?m)^Subject: (\w+)`)
+
+// messages returns the subject of each file in a maildir.
+func (p *postOffice) messages(maildir string) (map[string]string, error) {
+	files, err := filepath.Glob(filepath.Join(p.folder, maildir, "*", "*"))
+	subjects := map[string]string{}
+	for _, file := range files {
+		text, errRead := os.ReadFile(file)
+		if found := subjectField.FindSubmatch(text); found != nil {
+			subjects[file] = string(found[1])
+		}
+		err = errors.Join(err, errRead)
+	}
+	return subjects, err
+}
+
+var afterWork = []string{"draft:D", "four:", "one:FS", "three:"}
+
+// work changes a maildir as a mail reader would: it flags one message, deletes one, and adds one.
+func (p *postOffice) work(maildir string) error {
+	cur := filepath.Join(p.folder, maildir, "cur")
+	files, err := p.messages(maildir)
+	for file, subject := range files {
+		flags := map[string]string{"one": "FS", "two": "T"}[subject]
+		name, _, _ := strings.Cut(filepath.Base(file), ":")
+		err = errors.Join(err, os.Rename(file, filepath.Join(cur, name+":2,"+flags)))
+	}
+	draft := []byte("Subject: draft\n\nNot ready.\n")
+	return errors.Join(err, os.WriteFile(filepath.Join(cur, "draft:2,D"), draft, 0o600))
+}
