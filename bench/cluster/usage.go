@@ -52,3 +52,19 @@ func parseStatus(status []byte, name string) (int64, error) {
 	}
 	return 0, fmt.Errorf("no %s", name)
 }
+
+// FamilyUsage sums the CPU time and memory of a process and of its children that run now.
+func FamilyUsage(pid int) (Usage, error) {
+	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
+	if err != nil {
+		return Usage{}, err
+	}
+	sum, err := usageOf(pid)
+	for word := range strings.FieldsSeq(string(children)) {
+		child, _ := strconv.Atoi(word)
+		if u, err := usageOf(child); err == nil { // else it has ended meanwhile
+			sum = Usage{sum.CPU + u.CPU, sum.Peak + u.Peak, sum.RSS + u.RSS, sum.Anon + u.Anon}
+		}
+	}
+	return sum, err
+}

@@ -38,8 +38,12 @@ func Login(conn net.Conn, user, password string) (*IMAP, error) {
 
 // Do sends a command and returns the untagged answers. Errors: ErrRefused, those of the connection.
 func (c *IMAP) Do(format string, args ...any) (string, error) {
-	command := fmt.Sprintf(format, args...)
-	if err := c.Send("t " + command); err != nil {
+	return c.exchange("t " + fmt.Sprintf(format, args...))
+}
+
+// exchange sends a line, and reads up to the tagged answer.
+func (c *IMAP) exchange(command string) (string, error) {
+	if err := c.send(command); err != nil {
 		return "", err
 	}
 	answers, last, err := c.Until(func(line string) bool { return strings.HasPrefix(line, "t ") })
@@ -60,13 +64,19 @@ func (c *IMAP) Append(mailbox string, message []byte) error {
 
 // Idle sends IDLE, and waits until the server idles.
 func (c *IMAP) Idle() error {
-	if err := c.Send("t IDLE"); err != nil {
+	if err := c.send("t IDLE"); err != nil {
 		return err
 	}
 	_, last, err := c.Until(func(line string) bool { return line[0] != '*' })
 	if err == nil && last[0] != '+' {
 		err = fmt.Errorf("IDLE: %w: %s", ErrRefused, strings.TrimSpace(last))
 	}
+	return err
+}
+
+// Done ends IDLE.
+func (c *IMAP) Done() error {
+	_, err := c.exchange("DONE")
 	return err
 }
 
@@ -80,8 +90,8 @@ func (c *IMAP) Compress() (err error) {
 	return err
 }
 
-// Send writes a line.
-func (c *IMAP) Send(line string) error {
+// send writes a line.
+func (c *IMAP) send(line string) error {
 	if err := c.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}

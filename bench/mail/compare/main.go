@@ -1,7 +1,7 @@
 //go:build linux
 
-// Command compare gives messages to Dovecot and to core/mail/mime, and compares their answers: ENVELOPE, BODY,
-// BODYSTRUCTURE, every section, PREVIEW and the sent date. It fails if they differ otherwise than
+// Command compare gives messages to Dovecot and to core/mail/mime, and compares their answers: ENVELOPE,
+// BODY, BODYSTRUCTURE, every section, PREVIEW and the sent date. It fails if they differ otherwise than
 // known.txt says. Line ends become CRLF first, since Dovecot converts them and granary does not.
 //
 //	go run ./bench/mail/compare [-v] [FILE...]
@@ -53,7 +53,8 @@ func run() (err error) {
 			return err
 		}
 	}
-	server, err := dovecot.Start(context.Background(), dovecot.Options{Users: map[string]string{user: password}})
+	users := map[string]string{user: password}
+	server, err := dovecot.Start(context.Background(), dovecot.Options{Users: users})
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,8 @@ func questions(message []byte) []question {
 		{"ENVELOPE", quoteAll(string(mime.AppendEnvelope(nil, header)))},
 		{"BODY", quoteAll(string(root.AppendStructure(nil, mime.Format{})))},
 		{"BODYSTRUCTURE", quoteAll(string(root.AppendStructure(nil, mime.Format{Extended: true})))},
-		{"BODY.PEEK[HEADER.FIELDS (subject TO Content-Type)]", string(mime.AppendFields(nil, header, names, false))},
+		{"BODY.PEEK[HEADER.FIELDS (subject TO Content-Type)]",
+			string(mime.AppendFields(nil, header, names, false))},
 		{"BODY.PEEK[HEADER.FIELDS.NOT (subject TO Content-Type)]",
 			string(mime.AppendFields(nil, header, names, true))},
 		{"PREVIEW", mime.Preview(message, root)},
@@ -38,15 +39,18 @@ func questions(message []byte) []question {
 	return append(list, sections(message, root, nil)...)
 }
 
+var specifiers = []string{mime.Whole: "", mime.Header: "HEADER", mime.Text: "TEXT", mime.MIME: "MIME"}
+
 // sections asks for the sections of a path and of those below it, and for the first ones that do not exist.
 func sections(message []byte, root *mime.Part, path []int) []question {
 	var list []question
 	numbers := strings.ReplaceAll(strings.Trim(fmt.Sprint(path), "[]"), " ", ".")
-	for s, name := range []string{mime.Whole: "", mime.Header: "HEADER", mime.Text: "TEXT", mime.MIME: "MIME"} {
+	for s, name := range specifiers {
 		offset, n, _ := root.Section(path, mime.Specifier(s))
 		section := message[offset : offset+n]
 		if name != "MIME" || len(path) > 0 {
-			list = append(list, question{"BODY.PEEK[" + strings.Trim(numbers+"."+name, ".") + "]", string(section)})
+			item := "BODY.PEEK[" + strings.Trim(numbers+"."+name, ".") + "]"
+			list = append(list, question{item, string(section)})
 		}
 	}
 	for i, more := 1, root.Find(path) != nil; more; i++ {
@@ -56,7 +60,8 @@ func sections(message []byte, root *mime.Part, path []int) []question {
 	return list
 }
 
-// ask returns Dovecot's answer for the last message: a list with quoted strings only, a string without its quotes.
+// ask returns Dovecot's answer for the last message: a list with quoted strings only, a string without its
+// quotes.
 func (q question) ask(session *client.IMAP) (string, error) {
 	if strings.HasPrefix(q.item, "SENTON") {
 		answer, err := session.Do("SEARCH * %s", q.item)

@@ -31,8 +31,10 @@ func appendAddresses(list []address, value []byte) []address {
 			continue
 		}
 		list = append(list, address{mailbox: cmp.Or(name, noMailbox)})
-		for more := true; more && s.rest != "" && !s.at(';') && len(list) < addressesMax; more = s.accept(',') {
-			list = s.appendMailbox(list)
+		for s.rest != "" && !s.at(';') && len(list) < addressesMax {
+			if list = s.appendMailbox(list); !s.accept(',') {
+				break
+			}
 		}
 		s.accept(';')
 		list = append(list, address{})
@@ -40,7 +42,8 @@ func appendAddresses(list []address, value []byte) []address {
 	return list
 }
 
-// appendMailbox reads `name <local@domain>` or `local@domain (name)`. It appends nothing for an empty element.
+// appendMailbox reads `name <local@domain>` or `local@domain (name)`. It appends nothing for an empty
+// element.
 func (s *scanner) appendMailbox(list []address) []address {
 	if s.at(',') {
 		return list

@@ -16,8 +16,8 @@ import (
 // ErrEncoding means that a part has an unknown Content-Transfer-Encoding. IMAP calls it UNKNOWN-CTE.
 var ErrEncoding = errors.New("unknown transfer encoding")
 
-// Binary returns the value of BINARY[path]: the section Whole without transfer encoding. The caller passes the
-// bytes of Section(path, Whole) of the message p. The result may be those bytes. Errors: ErrEncoding.
+// Binary returns the value of BINARY[path]: the section Whole without transfer encoding. The caller passes
+// the bytes of Section(path, Whole) of the message p. The result may be those bytes. Errors: ErrEncoding.
 func (p *Part) Binary(path []int, section []byte) ([]byte, error) {
 	if p = p.Find(path); p == nil || len(path) == 0 || p.kind == multipart {
 		return section, nil
@@ -45,7 +45,8 @@ func decodeBase64(text []byte) []byte {
 	for run := range bytes.SplitSeq(text, []byte("=")) {
 		decoded, err := base64.RawStdEncoding.AppendDecode(out, run)
 		if err != nil {
-			decoded, _ = base64.RawStdEncoding.AppendDecode(out, bytes.Map(base64Only, run)) // may lose 6 bits
+			// The only error that is left is a last character alone, which makes no byte.
+			decoded, _ = base64.RawStdEncoding.AppendDecode(out, bytes.Map(base64Only, run))
 		}
 		out = decoded
 	}

@@ -74,7 +74,8 @@ func squeeze(text string) string {
 	if !strings.ContainsAny(text, "\t\r\n") && !strings.Contains(text, "  ") {
 		return strings.Trim(text, " ")
 	}
-	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r <= ' ' && isSpace(byte(r)) }), " ")
+	words := strings.FieldsFunc(text, func(r rune) bool { return r <= ' ' && isSpace(byte(r)) })
+	return strings.Join(words, " ")
 }
 
 // appendValue appends the value of a field as a string, or NIL for nil.

@@ -13,7 +13,8 @@ import (
 	"granary/core/codec"
 )
 
-// Anybody can send mail. Whatever it is, its parts nest and can be stored, and its descriptions are valid IMAP.
+// Anybody can send mail. Whatever it is, its parts nest and can be stored, and its descriptions are valid
+// IMAP.
 //
 //fuzz:strangers
 func FuzzMessage(f *testing.F) {
@@ -42,7 +43,8 @@ func read(t testing.TB, path string) []byte {
 // checkMessage checks the contract of the package for a message, and returns its structure.
 func checkMessage(t *testing.T, message []byte) *Part {
 	root, size := Parse(message), int64(len(message))
-	if !root.nests(0, size) || root.Header != 0 || root.End != size || root.Body != int64(HeaderSize(message)) {
+	if !root.nests(0, size) || root.Header != 0 || root.End != size ||
+		root.Body != int64(HeaderSize(message)) {
 		t.Fatalf("the parts do not nest in %d bytes: %+v", size, root.flatten(nil, 0))
 	}
 	stored, err := codec.Marshal(root)
@@ -73,7 +75,8 @@ func checkMessage(t *testing.T, message []byte) *Part {
 		}
 	}
 	preview := Preview(message, root)
-	if !utf8.ValidString(preview) || utf8.RuneCountInString(preview) > 200 || strings.ContainsAny(preview, "\x00\r\n") {
+	if !utf8.ValidString(preview) || utf8.RuneCountInString(preview) > 200 ||
+		strings.ContainsAny(preview, "\x00\r\n") {
 		t.Fatalf("preview %q", preview)
 	}
 	return root
@@ -83,7 +86,7 @@ func checkHeader(t *testing.T, header []byte) {
 	g := grammar{t: t, rest: string(AppendEnvelope(nil, header))}
 	g.envelope()
 	g.end()
-	if all := AppendFields(nil, header, nil, true); !bytes.HasPrefix(all, header) || len(all) > len(header)+2 {
+	if all := AppendFields(nil, header, nil, true); !bytes.Equal(all, header) {
 		t.Fatalf("all fields of %q are %q", header, all)
 	}
 	if date, ok := SentDate(header); ok && (date.Year() < 1000 || date.Year() > 9999) {

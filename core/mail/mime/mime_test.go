@@ -33,7 +33,8 @@ func describe(message []byte) string {
 				fmt.Fprintf(&out, "%v %s: %d bytes, %.40q\n", path, name, n, message[offset:offset+n])
 			}
 		}
-		for i := 1; (len(path) == 0 || root.Find(path).Parts != nil) && root.Find(append(path, i)) != nil; i++ {
+		container := len(path) == 0 || root.Find(path).Parts != nil
+		for i := 1; container && root.Find(append(path, i)) != nil; i++ {
 			walk(append(path, i))
 		}
 	}
@@ -56,11 +57,13 @@ func TestBareLineFeeds(t *testing.T) {
 		rootA, rootB := Parse(a), checkMessage(t, b)
 		if !slices.EqualFunc(rootA.flatten(nil, 0), rootB.flatten(nil, 0), func(x, y storedPart) bool {
 			return bytes.Equal(bare(a[x.Header:x.Body]), b[y.Header:y.Body]) &&
-				bytes.Equal(bare(a[x.Body:x.End]), b[y.Body:y.End]) && x.Lines == y.Lines && x.Depth == y.Depth
+				bytes.Equal(bare(a[x.Body:x.End]), b[y.Body:y.End]) &&
+				x.Lines == y.Lines && x.Depth == y.Depth
 		}) {
 			t.Errorf("%s has other parts", path)
 		}
-		if !bytes.Equal(AppendEnvelope(nil, a), AppendEnvelope(nil, b)) || Preview(a, rootA) != Preview(b, rootB) {
+		if !bytes.Equal(AppendEnvelope(nil, a), AppendEnvelope(nil, b)) ||
+			Preview(a, rootA) != Preview(b, rootB) {
 			t.Errorf("%s has another envelope or preview", path)
 		}
 	}
@@ -113,8 +116,9 @@ func TestLimits(t *testing.T) {
 		parts   int
 		last    string // type
 	}{
-		"many parts":    {mixed + strings.Repeat("--b\n\nx\n", 3000), partsMax, `"text" "plain"`},
-		"many messages": {mixed + strings.Repeat("--b\nContent-Type:message/rfc822\n\n\nx\n", 3000), partsMax, "octet"},
+		"many parts": {mixed + strings.Repeat("--b\n\nx\n", 3000), partsMax, `"text" "plain"`},
+		"many messages": {mixed + strings.Repeat("--b\nContent-Type:message/rfc822\n\n\nx\n", 3000),
+			partsMax, "octet"},
 		"deep messages": {strings.Repeat("Content-Type: message/rfc822\n\n", 100), depthMax + 1, "octet"},
 		"deep parts":    {deep, depthMax + 1, "octet"},
 		"long types": {mixed + strings.Repeat("--b\nContent-Type: a/b; c="+long[:100]+"\n\n"+long+"\n", 3000),
@@ -129,7 +133,8 @@ func TestLimits(t *testing.T) {
 			for len(last.Parts) > 0 {
 				last = last.Parts[len(last.Parts)-1]
 			}
-			if got := string(last.AppendStructure(nil, Format{})); parts != tt.parts || !strings.Contains(got, tt.last) {
+			got := string(last.AppendStructure(nil, Format{}))
+			if parts != tt.parts || !strings.Contains(got, tt.last) {
 				t.Errorf("%d parts, and the last is %s", parts, got)
 			}
 		})
@@ -155,7 +160,9 @@ func TestAddresses(t *testing.T) {
 
 func TestAppendFields(t *testing.T) {
 	const header = "To: a,\r\n b\r\nno colon\r\nTop: c\r\nto : d\r\n\r\nTo: body\r\n"
-	for not, want := range map[bool]string{false: "To: a,\r\n b\r\nto : d\r\n\r\n", true: "no colon\r\nTop: c\r\n\r\n"} {
+	for not, want := range map[bool]string{
+		false: "To: a,\r\n b\r\nto : d\r\n\r\n", true: "no colon\r\nTop: c\r\n\r\n",
+	} {
 		if got := AppendFields(nil, []byte(header), []string{"TO", ""}, not); string(got) != want {
 			t.Errorf("not=%v: %q", not, got)
 		}
@@ -218,7 +225,8 @@ func TestSentDate(t *testing.T) {
 }
 
 func binary(encoding, body string) (string, error) {
-	data, err := Parse([]byte("Content-Transfer-Encoding: "+encoding+"\r\n\r\n"+body)).Binary([]int{1}, []byte(body))
+	root := Parse([]byte("Content-Transfer-Encoding: " + encoding + "\r\n\r\n" + body))
+	data, err := root.Binary([]int{1}, []byte(body))
 	return string(data), err
 }
 
@@ -234,7 +242,8 @@ func TestBinary(t *testing.T) {
 		for line := range slices.Chunk(data, 57) {
 			lines.WriteString(base64.StdEncoding.EncodeToString(line) + "\r\n")
 		}
-		for encoding, body := range map[string]string{"Quoted-Printable": printable.String(), "base64": lines.String()} {
+		bodies := map[string]string{"Quoted-Printable": printable.String(), "base64": lines.String()}
+		for encoding, body := range bodies {
 			if got, err := binary(encoding, body); got != string(data) || err != nil {
 				t.Fatalf("%s %q: got %q, %v", encoding, body, got, err)
 			}

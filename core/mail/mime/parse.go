@@ -67,7 +67,8 @@ func (p *parser) part(start int, at place) (*Part, delimiter) {
 		part.kind = opaque
 	}
 	var next delimiter
-	inner := place{depth: at.depth + 1, enclosed: part.kind == enclosing, digest: media.is("multipart", "digest")}
+	inner := place{depth: at.depth + 1, enclosed: part.kind == enclosing,
+		digest: media.is("multipart", "digest")}
 	if boundary, ok := media.params.get("boundary"); ok && part.kind == multipart {
 		next = p.multipart(part, boundary, inner)
 	} else if part.kind == enclosing {
@@ -134,16 +135,18 @@ func (p *parser) headerEnd(offset int) int {
 	return offset
 }
 
-// keepFields copies the fields that BODYSTRUCTURE shows into a part. It reports whether the essential ones fit.
+// keepFields copies the fields that BODYSTRUCTURE shows into a part. It reports whether the essential ones
+// fit.
 func (p *parser) keepFields(part *Part, enclosed bool) bool {
 	complete := true
 	for f := range Fields(p.message[part.Header:part.Body]) {
 		essential := slices.ContainsFunc(essentialFields, f.Is)
+		shown := slices.ContainsFunc(contentFields, f.Is) ||
+			enclosed && slices.ContainsFunc(envelopeFields[:], f.Is)
 		switch {
 		case essential && len(f.Raw) > min(p.room, reserve):
 			complete = false
-		case essential, len(f.Raw) <= p.room-reserve &&
-			(slices.ContainsFunc(contentFields, f.Is) || enclosed && slices.ContainsFunc(envelopeFields[:], f.Is)):
+		case essential, shown && len(f.Raw) <= p.room-reserve:
 			part.fields = append(part.fields, f.Raw...)
 			p.room -= len(f.Raw)
 		}
@@ -169,8 +172,8 @@ func (p *parser) nextDelimiter(offset int) delimiter {
 	return delimiter{level: -1, start: len(p.message), end: len(p.message)}
 }
 
-// delimiterAt reports whether the line at an offset is a delimiter. A line needs only to begin with a boundary
-// (RFC 2046 §5.1.1). The longest boundary wins, and then the innermost.
+// delimiterAt reports whether the line at an offset is a delimiter. A line needs only to begin with a
+// boundary (RFC 2046 §5.1.1). The longest boundary wins, and then the innermost.
 func (p *parser) delimiterAt(offset int) (delimiter, bool) {
 	if !bytes.HasPrefix(p.message[offset:], []byte("--")) || p.parts == partsMax {
 		return delimiter{}, false

@@ -8,7 +8,8 @@ import (
 
 // Part is a message, or one of its MIME parts. The codec can store it.
 type Part struct {
-	// Offsets in the whole message. The header is [Header, Body), with its empty line. The body is [Body, End).
+	// Offsets in the whole message. The header is [Header, Body), with its empty line. The body is [Body,
+	// End).
 	Header, Body, End int64
 	// Parts are the parts of a multipart, or the one message in a message/rfc822.
 	Parts []*Part
@@ -28,7 +29,8 @@ const (
 	opaque                // not looked into, because of a limit
 )
 
-// storedPart is a part without its children, which follow it in a list. A tree would be too deep for the codec.
+// storedPart is a part without its children, which follow it in a list. A tree would be too deep for the
+// codec.
 type storedPart struct {
 	Header int64  `cbor:"1,keyasint,omitempty"`
 	Body   int64  `cbor:"2,keyasint,omitempty"`
@@ -59,7 +61,8 @@ func (p *Part) UnmarshalCBOR(data []byte) error {
 	parts := make([]Part, len(list))
 	var path []*Part // from the root to the part before
 	for i, s := range list {
-		parts[i] = Part{Header: s.Header, Body: s.Body, End: s.End, kind: s.Kind, lines: s.Lines, fields: s.Fields}
+		parts[i] = Part{Header: s.Header, Body: s.Body, End: s.End,
+			kind: s.Kind, lines: s.Lines, fields: s.Fields}
 		if s.Depth < min(i, 1) || s.Depth > min(len(path), depthMax) {
 			return fmt.Errorf("%w: MIME part %d has depth %d", codec.ErrMalformed, i, s.Depth)
 		}

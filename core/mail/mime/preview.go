@@ -14,9 +14,9 @@ const (
 	htmlMax    = 128 << 10 // the same for HTML, which often begins with long styles
 )
 
-// Preview returns the beginning of the text of a message (RFC 8970): up to 200 characters of UTF-8 on one line.
-// It leaves out markup, and quoted lines unless there are no others. Root must be the result of Parse for the
-// message.
+// Preview returns the beginning of the text of a message (RFC 8970): up to 200 characters of UTF-8 on one
+// line. It leaves out markup, and quoted lines unless there are no others. Root must be the result of Parse
+// for the message.
 func Preview(message []byte, root *Part) string {
 	p := root.firstText()
 	if p == nil {
@@ -44,10 +44,12 @@ func firstLines(body []byte, n int) []byte {
 	return body[:n]
 }
 
-// firstText returns the first part that is text and no attachment, or nil. Of alternatives it prefers plain text.
+// firstText returns the first part that is text and no attachment, or nil. Of alternatives it prefers plain
+// text.
 func (p *Part) firstText() *Part {
 	m := p.media()
-	if disposition, _ := p.disposition(); p.kind == leaf && m.is("text", "") && !equalFold(disposition, "attachment") {
+	disposition, _ := p.disposition()
+	if p.kind == leaf && m.is("text", "") && !equalFold(disposition, "attachment") {
 		return p
 	}
 	var first *Part
@@ -94,7 +96,7 @@ const padding = "\u00ad\u034f\u200b\u200c\ufeff"
 // Elements of HTML whose content is no part of a preview, and those that do not separate words.
 var (
 	hiddenElements = []string{"style", "script", "title", "blockquote"}
-	inlineElements = []string{"a", "b", "i", "u", "em", "strong", "span", "font", "small", "sub", "sup", "code"}
+	inlineElements = []string{"a", "b", "i", "u", "em", "strong", "span", "font", "sub", "sup", "code"}
 )
 
 // stripTags returns the text of an HTML document.
@@ -130,7 +132,8 @@ func stripTags(document string) string {
 	return out.String()
 }
 
-// tagName returns the name, in lower case, of the tag whose < stood before a text. It is empty if that is no tag.
+// tagName returns the name, in lower case, of the tag whose < stood before a text. It is empty if that is no
+// tag.
 func tagName(text string) (name string, closing bool) {
 	text, closing = strings.CutPrefix(text, "/")
 	n := 0

@@ -19,8 +19,8 @@ func Fold(text string) string {
 	return strings.ToTitle(norm.NFKD.String(text))
 }
 
-// Texts yields what SEARCH BODY looks at, as UTF-8: the decoded body of each part that is text. With headers it
-// also yields each field of the message and of its parts, as "Name: value": SEARCH TEXT. Root must be the
+// Texts yields what SEARCH BODY looks at, as UTF-8: the decoded body of each part that is text. With headers
+// it also yields each field of the message and of its parts, as "Name: value": SEARCH TEXT. Root must be the
 // result of Parse for the message.
 func Texts(message []byte, root *Part, headers bool) iter.Seq[string] {
 	return func(yield func(string) bool) { root.texts(message, headers, yield) }
@@ -39,7 +39,8 @@ func (p *Part) texts(message []byte, headers bool, yield func(string) bool) bool
 			return false
 		}
 	}
-	if m := p.media(); len(p.Parts) == 0 && (m.is("text", "") || m.is("message", "") || m.is("multipart", "")) {
+	m := p.media()
+	if len(p.Parts) == 0 && (m.is("text", "") || m.is("message", "") || m.is("multipart", "")) {
 		return yield(p.text(message[p.Body:p.End]))
 	}
 	return true

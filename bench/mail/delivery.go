@@ -1,0 +1,154 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"granary/bench/mail/client"
+	"granary/bench/report"
+)
+
+// senders is the number of LMTP connections of the load. Postfix opens up to 20.
+const senders = 20
+
+// parallel runs n jobs at the same time.
+func parallel(n int, job func(i int) error) error {
+	errs := make([]error, n)
+	var all sync.WaitGroup
+	for i := range n {
+		all.Go(func() { errs[i] = job(i) })
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+func (b *bench) sender() (*client.LMTP, error) {
+	conn, err := b.dial(false, lmtp)
+	if err != nil {
+		return nil, err
+	}
+	return client.Hello(conn)
+}
+
+// deliverOne delivers one message at a time at the first node, while a session idles at the last.
+func (b *bench) deliverOne(context.Context) error {
+	sender, err := b.sender()
+	if err != nil {
+		return err
+	}
+	defer sender.Close()
+	reader, err := b.login(true, user(0), "SELECT INBOX")
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	var told []time.Duration
+	err = b.latency(row{"LMTP, ms", "10", "330"}, b.samples, func(i int) (time.Duration, error) {
+		if err := reader.Idle(); err != nil {
+			return 0, err
+		}
+		text, began := message(i), time.Now()
+		if err := sender.Deliver(user(0), text); err != nil {
+			return 0, err
+		}
+		accepted := time.Now()
+		exists := fmt.Sprintf("* %d EXISTS\r\n", i+1)
+		_, _, err := reader.Until(func(answer string) bool { return answer == exists })
+		if told = append(told, time.Since(accepted)); err == nil {
+			err = reader.Done()
+		}
+		return accepted.Sub(began), err
+	})
+	if err == nil {
+		b.addTimes(row{"new mail told by IDLE, ms after LMTP's answer", "20", "200"}, told)
+	}
+	return err
+}
+
+// deliverMany delivers to all users at the first node, as fast as it accepts.
+func (b *bench) deliverMany(context.Context) error {
+	connections := make([]*client.LMTP, senders)
+	for i := range connections {
+		c, err := b.sender()
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		connections[i] = c
+	}
+	before, errBefore := b.usage()
+	var count atomic.Int64
+	users, began := len(b.users()), time.Now()
+	err := parallel(senders, func(i int) (err error) {
+		for err == nil && time.Since(began) < b.load {
+			err = connections[i].Deliver(user(i%users), message(1000+int(count.Add(1))))
+		}
+		return err
+	})
+	took, n := time.Since(began), float64(count.Load())
+	after, errAfter := b.usage()
+	if err := errors.Join(err, errBefore, errAfter); err != nil {
+		return err
+	}
+	b.add(row{"deliveries a second", "400; three nodes: 150", ""}, b.setup, report.Short(n/took.Seconds()))
+	b.add(row{"CPU of a delivery, ms", "", ""}, b.setup, report.Short(report.Millis(after.CPU-before.CPU)/n))
+	return nil
+}
+
+// idleMemory measures what a connection with TLS adds that idles in INBOX, without COMPRESS and with it.
+func (b *bench) idleMemory(ctx context.Context) error {
+	if b.setup == "three" || b.setup == "sites" { // the same as at one node
+		return nil
+	}
+	for _, compress := range []bool{false, true} {
+		if err := b.forget(ctx, eagerGC); err != nil {
+			return err
+		}
+		each, err := b.idleCost(ctx, compress)
+		if err != nil {
+			return err
+		}
+		r := row{"idle connection with TLS, KiB", "64", ""}
+		if compress {
+			r = row{"idle connection with TLS and COMPRESS, KiB", "110", ""}
+		}
+		b.add(r, b.setup, report.Short(each/1024))
+	}
+	return nil
+}
+
+// idleCost returns the bytes of one connection. Each user has a first one before, which opens the account.
+func (b *bench) idleCost(ctx context.Context, compress bool) (float64, error) {
+	users := len(b.users())
+	var before int64
+	for i := range users + b.connections {
+		var err error
+		if i == users {
+			if before, err = b.memory(ctx); err != nil {
+				return 0, err
+			}
+		}
+		c, err := b.login(false, user(i%users))
+		if err != nil {
+			return 0, err
+		}
+		defer c.Close()
+		if compress {
+			err = c.Compress()
+		}
+		if err == nil {
+			_, err = c.Do("SELECT INBOX")
+		}
+		if err := errors.Join(err, c.Idle()); err != nil {
+			return 0, err
+		}
+	}
+	after, err := b.memory(ctx)
+	return float64(after-before) / float64(b.connections), err
+}

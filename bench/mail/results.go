@@ -1,0 +1,63 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"granary/bench/report"
+)
+
+// row is what is measured, with the targets of the design.
+type row struct{ name, targetOne, targetSites string }
+
+// results collects the results, and prints each at once.
+type results struct {
+	rows  []row
+	cells map[[2]string]string // by name of the row, and setup
+}
+
+func (r *results) add(what row, setup, value string) {
+	if !slices.Contains(r.rows, what) {
+		r.rows = append(r.rows, what)
+	}
+	r.cells[[2]string{what.name, setup}] = value
+	fmt.Printf("%s: %s: %s\n", setup, what.name, value)
+}
+
+const explanation = `# Mail
+
+Written by ` + "`go run ./bench/mail`" + `. %s.
+
+The setups are Dovecot %s (sdbox, every write synced), one node of granary, three nodes on loopback, and
+three sites that are 100 ms apart (netsim/wan). All processes and the clients run on one machine; a client
+is at its node's site. IMAP has TLS. Messages have 16 KiB. Times are the median, and in parentheses the
+greatest, of %d samples.
+
+* *Cold* is the first command after a login at a node that was just restarted: %d samples, or one of LIST.
+  Dovecot has a new process then, and its files in the page cache. *Warm* SELECT: another session has the
+  mailbox open.
+* The large mailbox is made of copies of 100 messages. STORE is silent.
+* FETCH and IDLE are at another node than APPEND and LMTP, if there is one; else the first FETCH finds what
+  APPEND left in memory. Dovecot delays IDLE's news on purpose.
+* Deliveries come over %d connections to one node, for %d users and %v. CPU is that of all server processes.
+* Memory is what each of %d connections adds: granary's heap and stacks without garbage, and the anonymous
+  pages of Dovecot's processes, which do not hibernate. Kernel memory is not counted.
+
+`
+
+// page returns the results as Markdown.
+func (r *results) page(machine, version string, p plan, setups []string) string {
+	var lines [][]string
+	for _, what := range r.rows {
+		line := []string{what.name}
+		for _, setup := range setups {
+			line = append(line, r.cells[[2]string{what.name, setup}])
+		}
+		lines = append(lines, append(line, what.targetOne, what.targetSites))
+	}
+	head := slices.Concat([]string{"what"}, setups, []string{"target, one", "target, sites"})
+	return fmt.Sprintf(explanation, machine, version, p.samples, coldSamples, senders, len(p.users()), p.load,
+		p.connections) + report.Table(head, lines)
+}
