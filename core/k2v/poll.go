@@ -163,7 +163,8 @@ func (s *Store) handleNews(_ context.Context, _ rt.NodeID, req *newsRequest) (*n
 }
 
 // PollRange waits until items of a range are new to a marker, and returns them with the next marker. Without
-// a marker it returns all items at once. It waits for at most limit; 0 means PollDefault.
+// a marker it returns all items at once. It waits for at most limit; 0 means PollDefault. With PollNow it
+// takes one round, and returns what is new by then, maybe nothing.
 //
 // Each state of an item is returned at least once, and maybe again. A slow client gets the present states. A
 // client that was away while tombstones were collected must begin again.
@@ -183,19 +184,23 @@ func (s *Store) PollRange(ctx context.Context, b bucket.BucketID, pk string, r R
 	}
 	m = m.restrict(r.holds)
 	floor := m.Floor
-	p := &poll{holds: r.holds}
-	err = s.poll(ctx, itemPK(b, pk), p, limit, func(ctx context.Context) (bool, error) {
+	look := func(ctx context.Context) (bool, error) {
 		var next marker
 		if news.Items, next, news.More, err = s.news(ctx, itemPK(b, pk), r, m); err != nil {
 			return false, err
 		}
-		if len(news.Items) == 0 && seen != "" {
+		if len(news.Items) == 0 && seen != "" && limit != PollNow {
 			m = next
 			return false, nil
 		}
 		news.Marker, err = next.encode()
 		return err == nil, err
-	})
+	}
+	if limit == PollNow {
+		_, err = look(ctx)
+		return news, err
+	}
+	err = s.poll(ctx, itemPK(b, pk), &poll{holds: r.holds}, limit, look)
 	// so that the client's marker keeps up with the GC watermark
 	if errors.Is(err, ErrNothingNew) && m.Floor > floor {
 		news.Marker, err = m.encode()

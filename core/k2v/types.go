@@ -32,6 +32,8 @@ const (
 	PollMin     = time.Second
 	PollDefault = 300 * time.Second
 	PollMax     = 600 * time.Second
+	// PollNow has PollRange look once, and not wait.
+	PollNow time.Duration = -1
 	// PollsMax is the most polls that wait at one node at a time.
 	PollsMax = 10_000
 )

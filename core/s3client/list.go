@@ -138,6 +138,11 @@ func (b *Bucket) CreateBucket(ctx context.Context) error {
 	return b.do(ctx, request{method: http.MethodPut}, nil)
 }
 
+// DeleteBucket deletes the bucket, which must be empty.
+func (b *Bucket) DeleteBucket(ctx context.Context) error {
+	return b.do(ctx, request{method: http.MethodDelete}, nil)
+}
+
 // Setting returns the document of a setting of the bucket, such as policy, and the header of the answer.
 func (b *Bucket) Setting(ctx context.Context, name string) (doc []byte, h http.Header, err error) {
 	err = b.do(ctx, request{method: http.MethodGet, query: url.Values{name: {""}}},

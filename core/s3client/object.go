@@ -93,10 +93,10 @@ func (b *Bucket) head(ctx context.Context, key string, query url.Values) (h http
 var ErrLength = errors.New("the answer has another length")
 
 // Get gives n bytes of a version, from an offset on, to use. Without a version's id it gives those of the
-// object, as long as that has an ETag. The body ends when use returns.
+// object, as long as that has the ETag, if one is given. The body ends when use returns.
 func (b *Bucket) Get(ctx context.Context, v *Version, off, n int64, use func(io.Reader) error) error {
 	h := http.Header{}
-	if v.VersionId == "" {
+	if v.VersionId == "" && v.ETag != "" {
 		h.Set("If-Match", `"`+v.ETag+`"`)
 	}
 	if n > 0 {

@@ -258,7 +258,9 @@ func (c *call) pollRange() error {
 		seconds = q.Timeout.String()
 	}
 	limit, err := timeout(seconds)
-	if err != nil {
+	if seconds == "0" {
+		limit = k2v.PollNow
+	} else if err != nil {
 		return err
 	}
 	news, err := c.Items.PollRange(c.ctx, c.bucket.ID, c.pk,

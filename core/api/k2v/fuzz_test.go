@@ -82,6 +82,9 @@ func (n nothing) PollItem(_ context.Context, _ k2v.Key, _ crdt.Context, d time.D
 
 func (n nothing) PollRange(_ context.Context, _ bucket.BucketID, _ string, r k2v.Range, _ string,
 	d time.Duration) (k2v.News, error) {
+	if d == k2v.PollNow {
+		return k2v.News{}, nil
+	}
 	_, err := n.PollItem(context.Background(), k2v.Key{}, nil, d)
 	return k2v.News{}, err
 }

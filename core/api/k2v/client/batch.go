@@ -141,7 +141,7 @@ type News struct {
 
 // PollRange waits until items of a range of sort keys are new to a marker, for up to wait; of a Search, PK,
 // Prefix, Start and End count. Without a marker it returns what is there at once. It may return nothing but a
-// newer marker when the time is over.
+// newer marker when the time is over. With wait 0 it returns what is new by now, after one round trip.
 //
 // Errors: ErrNothingNew when the time is over, ErrMarkerExpired; *Error.
 func (c *Client) PollRange(ctx context.Context, s Search, marker string, wait time.Duration) (News, error) {

@@ -1,0 +1,212 @@
+package mail_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/api/k2v/client"
+	"granary/core/mail"
+	"granary/core/rt"
+	"granary/sim/world"
+)
+
+func (s *scene) tryLogin(store *mail.Store, address, password string) error {
+	a, err := store.Login(s.ctx, address, password)
+	if err == nil {
+		a.Close()
+	}
+	return err
+}
+
+// bucket returns the user's bucket as the operator of the store has it.
+func (s *scene) bucket() mail.Config {
+	c := s.MailConfig(s.Env, 0, s.Key)
+	c.Bucket = must(s.Stores[0].Users(s.ctx))[0].Bucket
+	c.K2V.Bucket, c.S3.Name = c.Bucket, c.Bucket
+	return c
+}
+
+// TestUsers: addresses, aliases, and the removal of a user with all mail.
+func TestUsers(t *testing.T) {
+	play(t, func(s *scene) {
+		here, there := s.Stores[0], s.Stores[1]
+		_, err := there.AddUser(s.ctx, "ALICE@example.org", "x", 0)
+		s.refused("the same address", err, mail.ErrExists)
+		_, err = there.AddUser(s.ctx, "alice", "x", 0)
+		s.refused("no domain", err, mail.ErrInvalid)
+		check(here.AddAlias(s.ctx, world.MailAddress, "al@example.org"))
+		for address, want := range map[string]int{"Al@example.org": 250, "al+shop@example.org": 250,
+			"bob@example.org": 550, "": 550} {
+			_, err := there.Recipient(s.ctx, address)
+			code, _ := mail.Reply(err)
+			s.want(address, code, want)
+		}
+		a := s.login(1)
+		s.add(a, mail.Inbox, "hello")
+		s.want("owns", []bool{must(a.Owns(s.ctx, "al@example.org")), must(a.Owns(s.ctx, "b@example.org"))},
+			[]bool{true, false})
+		s.want("aliases", must(there.Users(s.ctx))[0].Aliases, []string{"al@example.org"})
+		s.refused("a user as an alias", here.RemoveAlias(s.ctx, world.MailAddress), mail.ErrInvalid)
+
+		home := s.RunMail(s.Env, s.bucket())
+		s.want("at home", s.show(must(home.Login(s.ctx, world.MailAddress, world.MailPassword)), "INBOX"), "1 hello")
+
+		check(here.RemoveUser(s.ctx, world.MailAddress))
+		s.sleep(2 * time.Minute)
+		s.want("buckets", must(new(s.MailConfig(s.Env, 0, s.Key).S3).Buckets(s.ctx)), []string{mail.Directory})
+		s.want("valid", a.Valid(world.MailPassword), false)
+		s.refused("delivery", s.deliver(there, "x"), mail.ErrNoUser)
+		s.refused("the alias", s.tryLogin(there, "al@example.org", world.MailPassword), mail.ErrPassword)
+		must(here.AddUser(s.ctx, world.MailAddress, world.MailPassword, 0))
+		s.want("the next user of the address", s.show(s.login(1), mail.Inbox), "")
+	})
+}
+
+// TestPasswords: passwords come and go at all servers, and the mail stays readable under a new root.
+func TestPasswords(t *testing.T) {
+	play(t, func(s *scene) {
+		const address = world.MailAddress
+		check(s.deliver(s.Stores[2], "before"))
+		a := s.login(0)
+		check(a.SetPassword(s.ctx, "phone", "drawn"))
+		phone := must(s.Stores[1].Login(s.ctx, address, "drawn"))
+		s.refused("a wrong password", s.tryLogin(s.Stores[1], address, "other"), mail.ErrPassword)
+		check(a.SetPassword(s.ctx, "phone", ""))
+		s.refused("a remembered password", s.tryLogin(s.Stores[1], address, "drawn"), mail.ErrPassword)
+		s.want("its session", phone.Valid("drawn"), false)
+
+		stays := s.login(1)
+		recovery := must(a.Rekey(s.ctx, world.MailPassword))
+		check(s.deliver(s.Stores[2], "to the old key"))
+		s.add(a, mail.Inbox, "to the new key")
+		const all = "1 before, 2 to the old key, 3 to the new key"
+		s.want("a session that goes on", s.show(stays, mail.Inbox), all)
+		s.want("by the recovery key", s.show(must(s.Stores[2].Login(s.ctx, address, recovery)), mail.Inbox), all)
+		check(a.SetPassword(s.ctx, mail.Recovery, ""))
+		s.refused("the last password", a.SetPassword(s.ctx, mail.Main, ""), mail.ErrInvalid)
+	})
+}
+
+// TestTree: mailboxes are created once, renamed with their children, and a name that returns is a new mailbox.
+func TestTree(t *testing.T) {
+	play(t, func(s *scene) {
+		accounts := []*mail.Account{s.login(0), s.login(1), s.login(2)}
+		a, b := accounts[0], accounts[1]
+		errs := make([]error, 3)
+		check(rt.Each(s.ctx, s.Env, "create", 3, 3, func(ctx context.Context, i int) error {
+			_, errs[i] = accounts[i].Create(ctx, "Work/2026/", "")
+			return nil
+		}))
+		s.want("creations", strings.Count(fmt.Sprint(errs), "<nil>"), 1)
+		s.add(b, "Work/2026", "plan")
+		open, first, err := b.Open(s.ctx, "Work/2026")
+		check(err)
+		check(a.Subscribe(s.ctx, "Work", true))
+		s.refused("into itself", a.Rename(s.ctx, "Work", "Work/old"), mail.ErrInvalid)
+		s.refused("onto another", a.Rename(s.ctx, "Work", "Sent"), mail.ErrExists)
+		check(a.Rename(s.ctx, "Work", "Old/Job"))
+		s.want("names", s.names(a), "Archive Drafts INBOX Junk Old Old/Job Old/Job/2026 Sent Trash (Work)")
+
+		again := must(a.Create(s.ctx, "Work/2026", ""))
+		s.want("a greater UIDVALIDITY", again.UIDValidity > first.UIDValidity, true)
+		s.add(b, "Work/2026", "new") // b still believes in the old mailbox
+		s.want("both", s.show(a, "Old/Job/2026")+"; "+s.show(a, "Work/2026"), "1 plan; 1 new")
+
+		check(a.Delete(s.ctx, "Old/Job/2026"))
+		_, err = open.Wait(s.ctx, open.View())
+		s.refused("an open mailbox that was deleted", err, mail.ErrNoMailbox)
+		s.add(a, mail.Inbox, "old mail")
+		check(b.Rename(s.ctx, "inbox", "2025"))
+		s.want("INBOX renamed", s.show(a, mail.Inbox)+"; "+s.show(a, "2025"), "; 1 old mail")
+
+		check(a.Invalidate(s.ctx))
+		_, now, err := b.Open(s.ctx, "Work/2026")
+		s.want("invalidated", must(now, err).UIDValidity > again.UIDValidity, true)
+	})
+}
+
+// TestLimits: quota, size and keywords are refused, and there is room again after an expunge.
+func TestLimits(t *testing.T) {
+	play(t, func(s *scene) {
+		check(s.Stores[0].SetQuota(s.ctx, world.MailAddress, 10))
+		check(s.deliver(s.Stores[1], "12345678"))
+		s.refused("without a login", s.deliver(s.Stores[2], "123"), mail.ErrQuota)
+		a := s.login(0)
+		inbox := s.open(a, mail.Inbox)
+		_, _, err := a.Copy(s.ctx, "Sent", inbox.View().Messages)
+		s.refused("copy", err, mail.ErrQuota)
+		second(a.Move(s.ctx, inbox, "Trash", inbox.View().Messages))
+		s.sleep(time.Minute)
+		s.refused("after a move", s.deliver(s.Stores[2], "123"), mail.ErrQuota)
+		must(s.open(a, "Trash").Expunge(s.ctx, uids(1, 1)))
+		s.sleep(time.Minute)
+		check(s.deliver(s.Stores[2], "123"))
+		used, quota, err := a.Usage(s.ctx)
+		s.want("usage", []int64{used, must(quota, err)}, []int64{3, 10})
+
+		s.refused("size", s.deliver(s.Stores[1], string(make([]byte, 50<<20+1))), mail.ErrTooBig)
+		var names []string
+		for i := range 64 {
+			names = append(names, fmt.Sprint("k", i))
+		}
+		must(inbox.Sync(s.ctx))
+		must(inbox.Store(s.ctx, uids(1, 9), mail.Add, mail.FlagsOf(names...)))
+		_, err = inbox.Store(s.ctx, uids(1, 9), mail.Add, "more")
+		s.refused("keywords", err, mail.ErrLimit)
+	})
+}
+
+// TestRestoreAndSweep: deleted mail can come back for a while. Then its bytes go, and no others.
+func TestRestoreAndSweep(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.MailConfig(s.Env, 0, s.Key)
+		c.KeepDeleted = time.Hour
+		store, raw := s.RunMail(s.Env, c), s.bucket()
+		a := must(store.Login(s.ctx, world.MailAddress, world.MailPassword))
+		began := s.Env.Wall()
+		s.add(a, mail.Inbox, "stays", "moves", "returns")
+		s.add(a, "Junk", "spam")
+		inbox := s.open(a, mail.Inbox)
+		list := inbox.View().Messages
+		second(a.Move(s.ctx, inbox, "Archive", list[1:2]))
+		must(inbox.Store(s.ctx, uids(3, 3), mail.Add, mail.FlagsOf(mail.Deleted, mail.Seen)))
+		must(inbox.Expunge(s.ctx, uids(3, 3)))
+		check(a.Delete(s.ctx, "Junk"))
+		must(a.Create(s.ctx, "Junk", ""))
+		s.want("restored", []int{must(a.Restore(s.ctx, began)), must(a.Restore(s.ctx, began))}, []int{2, 0})
+		s.want("INBOX", s.show(a, mail.Inbox), `1 stays, 4 returns \Seen`)
+		s.want("Junk", s.show(a, "Junk (restored 1)"), "1 spam")
+
+		must(inbox.Expunge(s.ctx, uids(4, 4)))
+		check(a.Delete(s.ctx, "Junk (restored 1)"))
+		s.sleep(2*time.Hour + time.Minute)
+		_, _, err := a.Copy(s.ctx, "Sent", list[2:])
+		s.refused("a copy of what was expunged long ago", err, mail.ErrNoMessage)
+		check(a.Sweep(s.ctx))
+		s.want("objects", len(must(raw.S3.List(s.ctx, "raw/", "")).Versions), 2)
+		s.want("the summary", s.read(s.login(1), list[2], 0, 9), "(gone)")
+		s.want("vanished", must(inbox.Sync(s.ctx)).Vanished(1).String(), "2:4")
+		n, faults, err := a.Check(s.ctx)
+		s.want("check", []int{n, len(must(faults, err))}, []int{2, 0})
+	})
+}
+
+// TestExchange: the operator of the store cannot make one message pass for another.
+func TestExchange(t *testing.T) {
+	play(t, func(s *scene) {
+		a, raw := s.login(0), s.bucket()
+		s.add(a, mail.Inbox, "yes", "no!")
+		list := s.open(a, mail.Inbox).View().Messages
+		place := func(m mail.Message) (string, string) { return "summary/" + m.Blob.String()[30:], m.Blob.String() }
+		pk, sk := place(list[0])
+		yes := must(raw.K2V.Read(s.ctx, pk, sk)).Values[0]
+		pk, sk = place(list[1])
+		must(raw.K2V.Update(s.ctx, pk, sk, func([]client.Value) client.Value { return yes }))
+		_, faults, err := a.Check(s.ctx)
+		s.want("faults", len(must(faults, err)), 1)
+		s.want("the fault", strings.Contains(fmt.Sprint(faults), "INBOX, UID 2: summary/"+sk+" is damaged"), true)
+	})
+}

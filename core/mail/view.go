@@ -1,0 +1,121 @@
+package mail
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// Message is what a view knows of a message.
+type Message struct {
+	UID    UID
+	Size   uint32 // bytes
+	ModSeq uint64 // below 2^53
+	Blob   BlobID
+	Flags  Flags
+	date   date
+}
+
+// date is a time in Unix seconds, and in its lowest 12 bits the minutes by which its zone is ahead of UTC.
+type date int64
+
+const zoneBias = 1 << 11
+
+func dateOf(t time.Time) date {
+	_, offset := t.Zone()
+	return date(t.Unix()<<12 | int64(offset/60+zoneBias)&(1<<12-1))
+}
+
+// Date returns the internal date, with its zone.
+func (m *Message) Date() time.Time {
+	return time.Unix(int64(m.date>>12), 0).In(time.FixedZone("", 60*(int(m.date&(1<<12-1))-zoneBias)))
+}
+
+func uidsOf(list []Message) UIDSet {
+	ranges := make([]Range, len(list))
+	for i, m := range list {
+		ranges[i] = Range{First: m.UID, Last: m.UID}
+	}
+	return slices.Clone(Union(ranges))
+}
+
+// find returns the index of the first message whose UID is at least uid, and whether it is uid.
+func find(list []Message, uid UID) (int, bool) {
+	return slices.BinarySearchFunc(list, uid, func(m Message, uid UID) int { return cmp.Compare(m.UID, uid) })
+}
+
+// each calls f for the messages of a list, ordered by UID, that are in a set.
+func each(list []Message, uids UIDSet, f func(*Message)) {
+	for _, r := range uids {
+		for i, _ := find(list, r.First); i < len(list) && list[i].UID <= r.Last; i++ {
+			f(&list[i])
+		}
+	}
+}
+
+func sortByUID(list []Message) {
+	slices.SortStableFunc(list, func(a, b Message) int { return cmp.Compare(a.UID, b.UID) })
+}
+
+// View is a state of a mailbox. It never changes, and sessions share it. In a later view of the same Mailbox
+// new messages have UIDs from UIDNext on.
+type View struct {
+	Messages      []Message // by UID
+	UIDNext       UID
+	HighestModSeq uint64   // at least 1
+	Keywords      []string // that messages have, sorted
+	Bytes         int64    // of all messages
+	Unseen        int      // messages without Seen
+
+	expunged    []Message // by UID; ModSeq says when. They can be restored
+	forgotten   uint64    // the greatest ModSeq of a message that is not in expunged any more
+	conditional uint64    // the stamp of the last conditional change
+}
+
+// Find returns the index of the first message whose UID is at least uid, and whether it is uid.
+func (v *View) Find(uid UID) (int, bool) { return find(v.Messages, uid) }
+
+// Vanished returns the UIDs that were expunged after a ModSeq. For a very old one it returns all UIDs below
+// UIDNext that no message has (RFC 7162 §3.2.6).
+func (v *View) Vanished(since uint64) (set UIDSet) {
+	if since < v.forgotten {
+		return without(UIDSet{{First: 1, Last: v.UIDNext - 1}}, uidsOf(v.Messages))
+	}
+	for _, m := range v.expunged {
+		if m.ModSeq > since {
+			set = set.Add(m.UID)
+		}
+	}
+	return set
+}
+
+// keeps reports whether the view has a message, or has expunged it after a ModSeq.
+func (v *View) keeps(m Message, since uint64) bool {
+	if i, ok := v.Find(m.UID); ok {
+		return v.Messages[i].Blob == m.Blob
+	}
+	i, ok := find(v.expunged, m.UID)
+	return ok && v.expunged[i].Blob == m.Blob && v.expunged[i].ModSeq > since
+}
+
+// count sets Keywords, Bytes and Unseen.
+func (v *View) count() {
+	var names []string
+	seen, last := map[Flags]bool{"": false}, Flags("")
+	isSeen := false
+	v.Bytes, v.Unseen = 0, 0
+	for i := range v.Messages {
+		m := &v.Messages[i]
+		if known := false; m.Flags != last {
+			last = m.Flags
+			if isSeen, known = seen[last]; !known {
+				isSeen, names = last.Has(Seen), append(names, last.List()...)
+				seen[last] = isSeen
+			}
+		}
+		if v.Bytes += int64(m.Size); !isSeen {
+			v.Unseen++
+		}
+	}
+	v.Keywords = FlagsOf(names...).keywords()
+}
