@@ -133,6 +133,8 @@ type Node struct {
 	permits   *restart.Permits
 	s3        http.Handler
 	k2v       http.Handler
+	s3Config  s3.Config
+	k2vConfig k2vapi.Config
 	web       *web.Handler
 	store     storeIdentity
 }
@@ -236,14 +238,16 @@ func (n *Node) compose(c Config) error {
 		Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound, Jobs: n.jobs})
 	n.composeAdmin(c)
 	documents := intake.NewBudget(c.Env)
-	n.s3 = s3.New(s3.Config{Env: env, Objects: s3.Over(n.objects), Buckets: n.buckets, Region: c.Region,
+	n.s3Config = s3.Config{Env: env, Objects: s3.Over(n.objects), Buckets: n.buckets, Region: c.Region,
 		SigV2: c.SigV2, Domain: c.Domains, SiteURL: c.SiteURL, Ready: n.Ready, Documents: documents,
 		Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax, Quotas: n.quotas,
-		Audit: c.Audit, Outbound: c.Outbound})
+		Audit: c.Audit, Outbound: c.Outbound}
+	n.s3 = s3.New(n.s3Config)
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, Objects: n.objects, S3: n.s3,
 		Domains: c.Sites})
-	n.k2v = k2vapi.New(k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Region: c.Region,
-		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit})
+	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Region: c.Region,
+		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit}
+	n.k2v = k2vapi.New(n.k2vConfig)
 	return nil
 }
 
@@ -418,6 +422,15 @@ func (n *Node) S3() http.Handler { return n.s3 }
 
 // K2V returns the K2V endpoint.
 func (n *Node) K2V() http.Handler { return n.k2v }
+
+// Internal returns new S3 and K2V endpoints for a service in the node's own process. They lack what is meant
+// for clients outside: rates, the bound on the buckets of a key, and the audit of each request.
+func (n *Node) Internal() (objects, items http.Handler) {
+	s, k := n.s3Config, n.k2vConfig
+	s.Rates, s.Audit, s.BucketsMax, s.Domain = nil, nil, 0, nil
+	k.Rates, k.Audit = nil, nil
+	return s3.New(s), k2vapi.New(k)
+}
 
 // Web returns the endpoint that serves buckets as web sites.
 func (n *Node) Web() *web.Handler { return n.web }

@@ -76,12 +76,20 @@ func (a *app) passphrase(isNew bool) (string, error) {
 	if word := a.getenv(passphraseVariable); word != "" {
 		return word, nil
 	}
-	word, err := a.readLine("passphrase")
-	if err != nil || !isNew || !isTerminal(a.In) {
+	if isNew {
+		return a.readNew("passphrase")
+	}
+	return a.readLine("passphrase")
+}
+
+// readNew is readLine for a new secret, which is typed twice.
+func (a *app) readNew(what string) (string, error) {
+	word, err := a.readLine(what)
+	if err != nil || !isTerminal(a.In) {
 		return word, err
 	}
-	if again, err := a.readLine("passphrase again"); err != nil || again != word {
-		return "", errors.Join(err, usageError{errors.New("these were two passphrases")})
+	if again, err := a.readLine(what + " again"); err != nil || again != word {
+		return "", errors.Join(err, usageError{fmt.Errorf("these were two %ss", what)})
 	}
 	return word, nil
 }

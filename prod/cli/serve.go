@@ -111,8 +111,24 @@ func (a *app) start(loaded *config.Loaded, dev bool) (*daemon.Daemon, error) {
 	usual("k2v.listen", config.K2VPort, &c.K2V.Listen)
 	usual("web.listen", config.WebPort, &c.Web.Listen)
 	usual("admin.listen", config.AdminPort, &c.Admin.Listen)
+	for _, l := range c.Mail.Listeners() {
+		if dev && l.DevPort != "" {
+			usual(l.Key(), portOrAny(l.DevPort), l.Addr)
+		}
+	}
 	return daemon.Start(a.ctx, daemon.Options{Config: c, Dev: dev, Version: Version(), Log: a.Err,
 		FromDev: a.fromDev, Joined: func() error { return a.keep(loaded) }})
+}
+
+// portOrAny returns a port of loopback, or 0 if another program has it. So mail keeps no --dev store from
+// starting.
+func portOrAny(usual string) string {
+	l, err := net.Listen("tcp", "127.0.0.1:"+usual)
+	if err != nil {
+		return "0"
+	}
+	l.Close()
+	return usual
 }
 
 // welcome prints how to use a --dev store.
@@ -129,7 +145,7 @@ func (a *app) welcome(d *daemon.Daemon, c config.Config) {
   bucket     %s
   k2v        %s
   web sites  %s
-  console    %s prints a link
+%s  console    %s prints a link
 
 In another shell, for the aws CLI and SDKs (this sets the secret too):
 
@@ -137,7 +153,17 @@ In another shell, for the aws CLI and SDKs (this sets the secret too):
 
 Ctrl-C stops it; the data stays.
 `, c.Data.Folder, d.S3URL(), d.Dev().KeyID, c.S3.Region, daemon.DevBucket, d.K2VURL(), d.WebURL(),
-		a.program()+" console"+data, a.program()+" env"+data)
+		demoMail(d), a.program()+" console"+data, a.program()+" env"+data)
+}
+
+// demoMail returns the lines of the welcome about mail.
+func demoMail(d *daemon.Daemon) string {
+	listen := d.Mail().Listen
+	if len(listen) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("  mail       %s, password %s\n             %s\n", daemon.DevAddress,
+		d.Dev().MailPassword(), mailListeners(listen))
 }
 
 type initCmd struct {

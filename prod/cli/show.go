@@ -124,6 +124,9 @@ func (a *app) status(s admin.Status) {
 	if s.Web != "" {
 		a.printf("web      %s\n", s.Web)
 	}
+	if len(s.Mail) > 0 {
+		a.printf("mail     %s\n", mailListeners(s.Mail))
+	}
 	encrypted := ""
 	if s.Storage.Encrypted {
 		encrypted = ", encrypted"

@@ -16,6 +16,7 @@ type Config struct {
 	S3       S3
 	K2V      K2V
 	Web      Web
+	Mail     Mail
 	ACME     Authority
 	Admin    Admin
 	Metadata Metadata
@@ -81,16 +82,19 @@ func (s S3) TLS() bool { return s.TLSCert != "" }
 // Proxies returns the networks of TrustedProxies.
 //
 // Errors: what is neither an address nor a network; a network of all addresses.
-func (s S3) Proxies() (list []netip.Prefix, err error) {
+func (s S3) Proxies() ([]netip.Prefix, error) { return networks(s.TrustedProxies, "proxies") }
+
+// networks parses the addresses and networks of some kind of machines.
+func networks(texts []string, kind string) (list []netip.Prefix, err error) {
 	var errs []error
-	for _, text := range s.TrustedProxies {
+	for _, text := range texts {
 		network, err := netip.ParsePrefix(text)
 		if one, bad := netip.ParseAddr(text); bad == nil {
 			network, err = one.Prefix(one.BitLen())
 		}
 		if err != nil || network.Bits() == 0 || network.Addr().Is4In6() {
-			errs = append(errs, fmt.Errorf("%.60q: want an address or a network of proxies, like 10.0.0.0/24",
-				text))
+			errs = append(errs, fmt.Errorf("%.60q: want an address or a network of %s, like 10.0.0.0/24",
+				text, kind))
 			continue
 		}
 		list = append(list, network.Masked())
@@ -202,6 +206,7 @@ func Default() Config {
 		K2V:      K2V{ValueMax: 1 << 20},
 		ACME:     Authority{Directory: "https://acme-v02.api.letsencrypt.org/directory"},
 		Web:      Web{Domains: []string{"web.localhost"}},
+		Mail:     Mail{MessageMax: 50 << 20, KeepDeleted: 7 * 24 * time.Hour},
 		Metadata: Metadata{Fsync: true, SnapshotEvery: time.Hour, Snapshots: 3},
 		Reclaim:  Reclaim{RequestMax: 12 * time.Hour},
 		Log:      Log{Level: "info", Format: "text"},

@@ -44,11 +44,12 @@ var sections = []struct{ name, doc string }{
 	{"reclaim", "When the space of replaced, deleted and abandoned data is freed."},
 	{"log", "The log, on standard error."},
 	{"audit", "A line of JSON about each request of a client or an operator."},
+	{"mail", "Mail, see docs/mail.md. Each listener takes as many connections as that of [s3]."},
 }
 
 // keys returns the table of all keys, whose targets point into c.
 func (c *Config) keys() []key {
-	return []key{
+	return append([]key{
 		{"node.name", &c.Node.Name,
 			"Display name. Empty: the host name."},
 		{"node.zone", &c.Node.Zone,
@@ -190,7 +191,7 @@ func (c *Config) keys() []key {
 			"Size at which the file gets the time into its name, and a new one begins."},
 		{"audit.keep", &c.Audit.Keep,
 			"How many of the older files are kept. 0: all."},
-	}
+	}, c.Mail.keys()...)
 }
 
 // setText sets a key from the environment or a flag.

@@ -80,6 +80,7 @@ func (l *loader) validate() {
 	l.check("k2v.listen", checkAddr(c.K2V.Listen, true))
 	l.check("k2v.value_max", checkRange(c.K2V.ValueMax, valueLow, valueTop))
 	l.validateWeb(c.Web)
+	l.validateMail(c.Mail)
 	l.checkPlain("s3.listen", c.S3.Listen, c.S3.TLS())
 	l.checkPlain("k2v.listen", c.K2V.Listen, c.S3.TLS())
 	l.checkPlain("web.listen", c.Web.Listen, c.Web.TLS())

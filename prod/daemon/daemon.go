@@ -76,6 +76,7 @@ type Daemon struct {
 	disk      *blockDisks
 	node      *node.Node
 	servers   []*http.Server
+	mail      *mailService
 
 	audit    *telemetry.Audit // nil: none
 	recent   *audit.Recent
@@ -176,6 +177,9 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	if err := d.openACME(); err != nil {
 		return err
 	}
+	if err := d.openMail(); err != nil {
+		return err
+	}
 	d.node.Start()
 	d.startSnapshots()
 	if !d.opts.Dev {
@@ -269,7 +273,7 @@ func (d *Daemon) name() string {
 // serve starts an HTTP server for each listener.
 func (d *Daemon) serve() {
 	h := d.node.Admin(admin.Config{Facts: d.facts, Ready: d.ready, Joined: d.opts.Joined,
-		Metrics: d.meter.Handler(), Audit: d.noted, Recent: d.recent, Console: d.console()})
+		Metrics: d.meter.Handler(), Audit: d.noted, Recent: d.recent, Console: d.console(), Mail: d.mail})
 	d.gauges()
 	d.healthGauges()
 	limits := d.opts.Config.S3
@@ -278,6 +282,7 @@ func (d *Daemon) serve() {
 		d.serveAt(d.listeners.k2v, d.server("K2V", d.node.K2V(), limits))
 	}
 	d.serveWeb()
+	d.serveMail()
 	limits.HeaderMax = 64 << 10
 	d.serveAt(d.listeners.socket, d.server("admin", h.Trusted(), limits))
 	if d.listeners.admin != nil {
@@ -398,7 +403,7 @@ func (d *Daemon) facts(ctx context.Context) admin.Facts {
 	if d.listeners.k2v != nil {
 		f.K2VListen, f.K2VPlain = reachable(d.listeners.k2v.Addr()), d.plain(d.listeners.k2v)
 	}
-	f.Web = d.WebURL()
+	f.Web, f.Mail = d.WebURL(), d.Mail()
 	if !d.opts.Dev {
 		f.PeersListen = c.PeerListen()
 	}
@@ -503,6 +508,7 @@ func (d *Daemon) Stop(ctx context.Context) (err error) {
 	d.stop.Do(func() {
 		d.stopping.Store(true)
 		d.log.Info("stopping: finishing requests and background writes")
+		err = d.mail.stop(ctx)
 		for _, s := range d.servers { // S3 first: the admin API still shows the status
 			if e := s.Shutdown(ctx); e != nil {
 				err = fmt.Errorf("some requests took too long and were cut: %w", e)

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
@@ -19,10 +20,19 @@ import (
 // DevBucket is the bucket that a --dev store begins with.
 const DevBucket = "demo"
 
+// DevAddress is the mail user of a --dev store.
+const DevAddress = "demo@localhost"
+
 // Credentials are the access key of a --dev store.
 type Credentials struct {
 	KeyID  string `json:"key_id"`
 	Secret string `json:"secret"`
+}
+
+// MailPassword returns the password of DevAddress. It follows from the secret, and does not reveal it.
+func (c Credentials) MailPassword() string {
+	sum := sha256.Sum256([]byte("mail password " + c.Secret))
+	return hex.EncodeToString(sum[:8])
 }
 
 // IsDev reports whether a data folder holds a --dev store.

@@ -27,7 +27,7 @@ const adminConnectionsMax = 256
 // socketPathMax is how long the path of a Unix socket may be, in bytes.
 const socketPathMax = 100
 
-// listeners are the HTTP listeners of a node.
+// listeners are the listeners of a node.
 type listeners struct {
 	log     *telemetry.Log
 	meter   *telemetry.Meter
@@ -38,7 +38,8 @@ type listeners struct {
 	web    net.Listener // nil: none
 	http   net.Listener // for browsers without TLS; nil: none
 	socket net.Listener
-	admin  net.Listener // nil: none
+	admin  net.Listener            // nil: none
+	mail   map[string]net.Listener // by protocol
 
 	cleanup func() // removes the socket
 	// acme returns the certificate of a listener without a certificate file. It is set before any request is
@@ -51,6 +52,9 @@ func (l *listeners) close() {
 		if one != nil {
 			one.Close()
 		}
+	}
+	for _, one := range l.mail {
+		one.Close()
 	}
 	if l.cleanup != nil {
 		l.cleanup()
@@ -82,6 +86,9 @@ func listen(f *folder, c config.Config, log *telemetry.Log, meter *telemetry.Met
 	if err := l.listenWeb(c); err != nil {
 		return l, err
 	}
+	if err := l.listenMail(c); err != nil {
+		return l, err
+	}
 	if c.Admin.Listen != "" {
 		l.admin, err = l.listenTCP("the admin API", "admin.listen", c.Admin.Listen, c.Admin.TLSCert,
 			c.Admin.TLSKey, http1, l.places("admin", adminConnectionsMax))
@@ -109,29 +116,53 @@ var http1 = []string{"http/1.1"}
 // listenTCP listens at addr, by TLS if there is a certificate, for clients that speak one of the protocols.
 func (l *listeners) listenTCP(what, key, addr, cert, secret string, protocols []string,
 	places *inbound.Places) (net.Listener, error) {
+	conf, err := l.tlsConfig(what, cert, secret, protocols)
+	if err != nil {
+		return nil, err
+	}
+	tcp, err := bind(what, key, addr)
+	if err != nil {
+		return nil, err
+	}
+	tcp = &inbound.Listener{Listener: tcp, Places: places, Proxies: l.proxies}
+	if conf != nil {
+		tcp = tls.NewListener(tcp, conf)
+	}
+	return tcp, nil
+}
+
+// tlsConfig returns the TLS of a listener; nil without a certificate.
+func (l *listeners) tlsConfig(what, cert, secret string, protocols []string) (*tls.Config, error) {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: protocols}
-	if cert == config.ACME {
+	switch cert {
+	case "":
+		return nil, nil
+	case config.ACME:
 		conf.NextProtos = append(slices.Clip(protocols), acme.Protocol)
 		conf.GetCertificate = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) { return l.acme(h) }
-	} else if cert != "" {
+	default:
 		files, err := newCertificate(cert, secret, l.log)
 		if err != nil {
 			return nil, fmt.Errorf("certificate of %s: %w", what, err)
 		}
 		conf.GetCertificate = files.get
 	}
+	return conf, nil
+}
+
+// bind listens at a TCP address, which a key of the configuration has set.
+func bind(what, key, addr string) (net.Listener, error) {
 	tcp, err := net.Listen("tcp", addr)
 	if errors.Is(err, syscall.EADDRINUSE) {
+		flag := "--set " + key + "=ADDR"
+		if key == "s3.listen" || key == "admin.listen" {
+			flag = "--" + strings.ReplaceAll(key, ".", "-")
+		}
 		return nil, fmt.Errorf("listen for %s at %s: another program listens there already: "+
-			"stop it, or choose another address by %s (--%s)", what, addr, key,
-			strings.ReplaceAll(key, ".", "-"))
+			"stop it, or choose another address by %s (%s)", what, addr, key, flag)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("listen for %s at %s: %w", what, addr, err)
-	}
-	tcp = &inbound.Listener{Listener: tcp, Places: places, Proxies: l.proxies}
-	if cert != "" {
-		tcp = tls.NewListener(tcp, conf)
 	}
 	return tcp, nil
 }

@@ -82,9 +82,12 @@ func (d *Daemon) openACME() (err error) {
 	return nil
 }
 
-// serves returns nil if this store serves a host: as an S3 endpoint, as the name of a bucket there, or as a
-// web site.
+// serves returns nil if this store serves a host: as an S3 endpoint, as the name of a bucket there, as the
+// mail server, or as a web site.
 func (d *Daemon) serves(ctx context.Context, host string) error {
+	if m := d.opts.Config.Mail; m.Host != "" && strings.EqualFold(host, m.Host) {
+		return nil
+	}
 	for _, domain := range d.opts.Config.S3.Domains {
 		if strings.EqualFold(host, domain) {
 			return nil

@@ -1,7 +1,6 @@
 package inbound
 
 import (
-	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
@@ -63,13 +62,19 @@ func (c *conn) Close() error {
 
 // Track is the http.Server.ConnState of servers at a Listener. It finds out which connections are idle.
 func Track(c net.Conn, state http.ConnState) {
-	if t, ok := c.(*tls.Conn); ok {
-		c = t.NetConn()
+	if state == http.StateActive || state == http.StateIdle {
+		SetIdle(c, state == http.StateIdle)
 	}
-	if p, ok := c.(*proxyproto.Conn); ok {
-		c = p.Raw()
-	}
-	if in, ok := c.(*conn); ok && (state == http.StateActive || state == http.StateIdle) {
-		in.place.SetIdle(state == http.StateIdle)
+}
+
+// SetIdle says whether a new connection may evict one of a Listener. c may wrap that, as a *tls.Conn does.
+func SetIdle(c net.Conn, idle bool) {
+	switch c := c.(type) {
+	case *conn:
+		c.place.SetIdle(idle)
+	case *proxyproto.Conn:
+		SetIdle(c.Raw(), idle)
+	case interface{ NetConn() net.Conn }:
+		SetIdle(c.NetConn(), idle)
 	}
 }

@@ -345,5 +345,8 @@ func (h *Handler) deleteKey(r request, _ none) (Done, error) {
 	if err != nil {
 		return Done{}, err
 	}
+	if err := h.keepMailKey(id); err != nil {
+		return Done{}, err
+	}
 	return Done{}, h.Buckets.DeleteKey(r.ctx, id)
 }

@@ -42,6 +42,7 @@ func New(c Config) *Handler {
 	h.routes()
 	h.healthRoutes()
 	h.consoleRoutes()
+	h.mailRoutes()
 	return h
 }
 

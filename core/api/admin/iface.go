@@ -214,6 +214,8 @@ type Config struct {
 	Recent *audit.Recent
 	// Console says where browsers reach the node. Without a URL no console is served.
 	Console Console
+	// Mail reaches the buckets of mail. Nil: nothing does.
+	Mail MailGateway
 	// Metrics serves /metrics. Nil: 404.
 	Metrics http.Handler
 }
@@ -233,6 +235,7 @@ type Facts struct {
 	K2VListen string // the address as bound, with the TLS of S3; empty: none
 	K2VPlain  bool
 	Web       string // the URL of a bucket's web site, with BUCKET for its name; empty: none are served
+	Mail      Mail
 	S3Region  string
 	S3Domains []string
 

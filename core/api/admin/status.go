@@ -18,7 +18,7 @@ func (h *Handler) status(r request, _ none) (Status, error) {
 		scheme = "https"
 	}
 	s := Status{
-		Version: f.Version, Dev: f.Dev, Ready: true, Console: h.Console,
+		Version: f.Version, Dev: f.Dev, Ready: true, Console: h.Console, Mail: f.Mail.Listen,
 		Node: Self{ID: h.Env.Self().String(), Name: f.Name, UptimeSeconds: f.Uptime.Seconds(),
 			PeersListen: f.PeersListen, PeersAddress: f.PeersAdvertise},
 		Web: f.Web, S3: S3{Endpoint: scheme + "://" + f.S3Listen, Region: f.S3Region, Domains: f.S3Domains},

@@ -23,14 +23,15 @@ type Status struct {
 	Integrity *Integrity    `json:"integrity,omitempty"`
 	Space     *health.Space `json:"space,omitempty"`
 	// Ready says whether S3 requests are served; Missing says why not.
-	Ready   bool    `json:"ready"`
-	Missing string  `json:"missing,omitempty"`
-	Node    Self    `json:"node"`
-	S3      S3      `json:"s3"`
-	K2V     string  `json:"k2v,omitempty"` // its URL; the region is that of S3
-	Web     string  `json:"web,omitempty"` // URL of a bucket's web site, with BUCKET for its name
-	Console Console `json:"console,omitzero"`
-	Storage Storage `json:"storage"`
+	Ready   bool              `json:"ready"`
+	Missing string            `json:"missing,omitempty"`
+	Node    Self              `json:"node"`
+	S3      S3                `json:"s3"`
+	K2V     string            `json:"k2v,omitempty"`  // its URL; the region is that of S3
+	Web     string            `json:"web,omitempty"`  // URL of a bucket's web site, with BUCKET for its name
+	Mail    map[string]string `json:"mail,omitempty"` // as Mail.Listen
+	Console Console           `json:"console,omitzero"`
+	Storage Storage           `json:"storage"`
 	// Stored is what all buckets hold; absent while S3 is not served, and with ?brief.
 	Stored  *Stored `json:"stored,omitempty"`
 	Cluster *Cloud  `json:"cluster,omitempty"` // absent: this node is in no cluster

@@ -5,9 +5,9 @@ import "granary/core/auth"
 
 // Entry is one request.
 type Entry struct {
-	API       string `json:"api"`                // s3, k2v or admin
+	API       string `json:"api"`                // s3, k2v, admin, imap or submission
 	From      string `json:"from"`               // address and port of the client; @ for the socket
-	Key       string `json:"key,omitempty"`      // the access key, or the name of a token; empty: none
+	Key       string `json:"key,omitempty"`      // an access key, a token's name, a mail address; or none
 	Verified  bool   `json:"verified"`           // the signature or token was right; else Key is only claimed
 	Operation string `json:"operation"`          // of S3 or K2V; of the admin API its method and URI
 	Bucket    string `json:"bucket,omitempty"`   // its name

@@ -55,7 +55,7 @@ func (r *Recent) Add(e Entry) {
 		}
 		r.refusals = append(r.refusals[max(0, len(r.refusals)+1-refusalsMax):], Refusal{r.env.Wall(), e})
 	}
-	if e.API == "admin" {
+	if e.API != "s3" && e.API != "k2v" {
 		return
 	}
 	r.advance()

@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	k2v "granary/core/api/k2v/client"
+	"granary/core/auth"
+	"granary/core/mail"
+	"granary/core/rt"
+	"granary/core/s3client"
+	"granary/prod/config"
+	"granary/prod/daemon"
+	"granary/prod/inbound"
+	mailserver "granary/prod/mail"
+	"granary/prod/outbound"
+	"granary/prod/sched"
+	"granary/prod/telemetry"
+)
+
+// homeConnectionsMax bounds the connections of mail serve.
+const homeConnectionsMax = 256
+
+type mailServeCmd struct {
+	Bucket      string `required:"" placeholder:"NAME" help:"The user's bucket; mail user list shows it."`
+	Endpoint    string `placeholder:"URL" help:"The S3 endpoint (AWS_ENDPOINT_URL)."`
+	K2VEndpoint string `name:"k2v-endpoint" placeholder:"URL" help:"The K2V endpoint (K2V_ENDPOINT)."`
+	Listen      string `default:"127.0.0.1:1143" placeholder:"ADDR" help:"Address for IMAP (${default})."`
+	// KeepDeleted matters because this server, too, removes old deleted mail.
+	KeepDeleted time.Duration `default:"168h" placeholder:"TIME" help:"As mail.keep_deleted (${default})."`
+}
+
+// store returns the store of the bucket. The access key comes from the environment.
+func (c mailServeCmd) store(a *app, env rt.Env) (*mail.Store, error) {
+	way := outbound.New()
+	way.Transport.(*http.Transport).MaxConnsPerHost = 0 // each open mailbox has a poll
+	s3 := s3client.Bucket{Env: env, HTTP: way, Name: c.Bucket,
+		Endpoint: cmp.Or(c.Endpoint, a.getenv("AWS_ENDPOINT_URL")),
+		Key:      a.getenv("AWS_ACCESS_KEY_ID"), Secret: a.getenv("AWS_SECRET_ACCESS_KEY"),
+		Region: cmp.Or(a.getenv("AWS_REGION"), a.getenv("AWS_DEFAULT_REGION"), config.Default().S3.Region)}
+	items := k2v.Client{HTTP: way, Bucket: c.Bucket, Endpoint: cmp.Or(c.K2VEndpoint, a.getenv("K2V_ENDPOINT")),
+		Region: s3.Region, Key: auth.KeyID(s3.Key), Secret: auth.Secret(s3.Secret), Now: time.Now}
+	if s3.Endpoint == "" || items.Endpoint == "" || s3.Key == "" || s3.Secret == "" {
+		return nil, usageError{errors.New("give --endpoint and --k2v-endpoint, and a key of the bucket in " +
+			"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")}
+	}
+	ctx, cancel := context.WithTimeout(a.ctx, requestTimeout)
+	defer cancel()
+	if _, err := items.Read(ctx, "probe", "probe"); err != nil && !errors.Is(err, k2v.ErrNoSuchItem) {
+		return nil, fmt.Errorf("read the bucket %s at %s: %w", c.Bucket, items.Endpoint, err)
+	}
+	return mail.New(env, mail.Config{K2V: items, S3: s3, Vault: mailserver.NewVault(env), Bucket: c.Bucket,
+		KeepDeleted: c.KeepDeleted}), nil
+}
+
+// Run serves IMAP until it is stopped.
+func (c mailServeCmd) Run(a *app) error {
+	if !config.IsLoopback(c.Listen) || c.KeepDeleted < time.Hour {
+		return usageError{errors.New("--listen must be on loopback, since there is no TLS, and " +
+			"--keep-deleted at least 1h")}
+	}
+	log, err := telemetry.NewLog(telemetry.LogOptions{Out: a.Err, Level: "warn"})
+	if err != nil {
+		return err
+	}
+	env := sched.New(rt.NodeID{}, sched.Options{Logger: log})
+	store, err := c.store(a, env)
+	if err != nil {
+		return err
+	}
+	l, err := net.Listen("tcp", c.Listen)
+	if err != nil {
+		return fmt.Errorf("--listen: %w", err)
+	}
+	defer a.untilSignal()()
+	server := mailserver.New(mailserver.Config{Env: env, Store: store, Host: "localhost", Version: Version()})
+	server.Serve(config.IMAP, &inbound.Listener{Listener: l,
+		Places: inbound.NewPlaces(inbound.Options{Listener: config.IMAP, Max: homeConnectionsMax, Log: log})})
+	a.printf("The mail in %s is served at imap://%s. Passwords and keys stay on this machine.\n", c.Bucket,
+		l.Addr())
+	<-a.ctx.Done()
+	ctx, cancel := context.WithTimeout(context.Background(), daemon.StopTimeout)
+	defer cancel()
+	return server.Stop(ctx)
+}

@@ -1,0 +1,199 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"strings"
+	"syscall"
+
+	"granary/core/api/admin"
+	coremail "granary/core/mail"
+	"granary/core/rt"
+	"granary/prod/config"
+	"granary/prod/inbound"
+	"granary/prod/mail"
+)
+
+// listenMail opens the listeners of mail. They trust no proxy: the server speaks first, so it cannot wait for
+// a header of the PROXY protocol.
+func (l *listeners) listenMail(c config.Config) (err error) {
+	l.mail = map[string]net.Listener{}
+	for _, one := range c.Mail.Listeners() {
+		var raw net.Listener
+		switch {
+		case *one.Addr == "":
+			continue
+		case one.Socket():
+			raw, err = listenLMTP(*one.Addr)
+		default:
+			raw, err = bind(strings.ToUpper(one.Protocol), one.Key(), *one.Addr)
+		}
+		if err != nil {
+			return err
+		}
+		l.mail[one.Protocol] = &inbound.Listener{Listener: raw,
+			Places: l.places(one.Protocol, c.S3.ConnectionsMax)}
+	}
+	return nil
+}
+
+// listenLMTP listens at a Unix socket, in place of one that nobody serves. The permissions of its folder
+// decide who may deliver.
+func listenLMTP(path string) (net.Listener, error) {
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
+		if c, err := net.Dial("unix", path); err == nil {
+			c.Close()
+		} else if errors.Is(err, syscall.ECONNREFUSED) {
+			os.Remove(path)
+		}
+	}
+	l, err := net.Listen("unix", path)
+	if err == nil {
+		if err = os.Chmod(path, 0o666); err != nil {
+			l.Close()
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("mail.lmtp_listen: %w", err)
+	}
+	return l, nil
+}
+
+// mailService is the mail of a node. It implements admin.MailGateway, also on a node without listeners.
+type mailService struct {
+	*mail.Gateway
+	config mail.Config
+	server *mail.Server // nil: no listeners
+
+	// The user of a --dev store is added at the first use of mail, since that takes 64 MiB and some time.
+	demoLock     *rt.Mutex
+	demoPassword string // empty: the user was added, or this is no --dev store
+}
+
+// openMail prepares the mail of the node. It makes no request.
+func (d *Daemon) openMail() (err error) {
+	c, env := d.opts.Config.Mail, d.node.Env()
+	g := &mail.Gateway{Env: env, Keys: d.node.Buckets(), Ready: d.node.Ready, Region: d.opts.Config.S3.Region}
+	g.S3, g.K2V = d.node.Internal()
+	m := &mailService{Gateway: g, demoLock: rt.NewMutex(env), config: mail.Config{Env: env,
+		Host: d.mailHost(), Version: d.opts.Version, Audit: d.noted}}
+	if d.mail = m; d.opts.Dev {
+		m.config.Prepare = m.addDemo
+	}
+	if m.config.TLS, err = d.mailTLS(); err != nil {
+		return err
+	}
+	if m.config.LMTPFrom, err = c.LMTPClients(); err != nil {
+		return err
+	}
+	m.config.Relay, err = relayOf(c)
+	return err
+}
+
+func (d *Daemon) mailHost() string {
+	machine, _ := os.Hostname()
+	return cmp.Or(d.opts.Config.Mail.Host, machine, "localhost")
+}
+
+// mailTLS returns the TLS of mail, nil without a certificate. Clients get that of mail.host, whatever name
+// they ask for: some ask for none.
+func (d *Daemon) mailTLS() (*tls.Config, error) {
+	c := d.opts.Config.Mail
+	conf, err := d.listeners.tlsConfig("mail", c.TLSCert, c.TLSKey, nil)
+	if conf == nil {
+		return nil, err
+	}
+	get := conf.GetCertificate
+	conf.NextProtos = nil
+	conf.GetCertificate = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		h.ServerName = c.Host
+		return get(h)
+	}
+	return conf, nil
+}
+
+// relayOf returns the relay, nil if there is none.
+func relayOf(c config.Mail) (*mail.Relay, error) {
+	u, err := c.RelayURL()
+	if u == nil {
+		return nil, err
+	}
+	if c.RelayPasswordFile == "" {
+		return &mail.Relay{URL: u}, nil
+	}
+	password, err := os.ReadFile(c.RelayPasswordFile)
+	if err != nil {
+		return nil, fmt.Errorf("mail.relay_password_file: %w", err)
+	}
+	return &mail.Relay{URL: u, Password: strings.TrimRight(string(password), "\r\n")}, nil
+}
+
+// serveMail starts the mail server, if it has listeners.
+func (d *Daemon) serveMail() {
+	if len(d.listeners.mail) == 0 {
+		return
+	}
+	if d.opts.Dev {
+		d.mail.demoPassword = d.dev.MailPassword()
+	}
+	c, env := d.opts.Config.Mail, d.mail.Env
+	store := mail.Through(env, d.mail.Gateway)
+	store.MessageMax, store.KeepDeleted = int64(c.MessageMax), c.KeepDeleted
+	d.mail.config.Store = coremail.New(env, store)
+	d.mail.server = mail.New(d.mail.config)
+	for protocol, l := range d.listeners.mail {
+		d.mail.server.Serve(protocol, l)
+	}
+}
+
+// Prepare implements admin.MailGateway.
+func (m *mailService) Prepare(ctx context.Context) error {
+	if err := m.addDemo(ctx); err != nil {
+		return err
+	}
+	return m.CreateKey(ctx)
+}
+
+// addDemo adds the user of a --dev store, once.
+func (m *mailService) addDemo(ctx context.Context) error {
+	if err := m.demoLock.Lock(ctx); err != nil {
+		return err
+	}
+	defer m.demoLock.Unlock()
+	if m.demoPassword == "" {
+		return nil
+	}
+	if err := m.CreateKey(ctx); err != nil {
+		return err
+	}
+	_, err := m.config.Store.AddUser(ctx, DevAddress, m.demoPassword, 0)
+	if err != nil && !errors.Is(err, coremail.ErrExists) {
+		return fmt.Errorf("add the mail user of a --dev store: %w", err)
+	}
+	m.demoPassword = ""
+	return nil
+}
+
+func (m *mailService) stop(ctx context.Context) error {
+	if m.server == nil {
+		return nil
+	}
+	return m.server.Stop(ctx)
+}
+
+// Mail returns the addresses and settings of the mail server.
+func (d *Daemon) Mail() admin.Mail {
+	c := d.opts.Config.Mail
+	m := admin.Mail{Host: d.mailHost(), Listen: map[string]string{},
+		MessageMax: int64(c.MessageMax), KeepDeletedSeconds: int64(c.KeepDeleted.Seconds())}
+	for protocol, l := range d.listeners.mail {
+		m.Listen[protocol] = l.Addr().String()
+	}
+	return m
+}

@@ -1,0 +1,110 @@
+package mail
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"unicode"
+
+	"github.com/emersion/go-smtp"
+
+	"granary/core/mail"
+	"granary/core/rt"
+)
+
+const (
+	// A message goes to up to copiesMax recipients at a time, whose copies take up to copiesBytes.
+	copiesMax   = 16
+	copiesBytes = 1 << 20
+)
+
+// envelope is the sender and the recipients of a message.
+type envelope struct {
+	from string
+	to   []recipient
+}
+
+// recipient is an address as the client gave it, and its user.
+type recipient struct {
+	address string
+	user    *mail.Recipient
+}
+
+// delivery is a transaction of SMTP whose recipients are users of the store. go-smtp may reset it while a
+// BDAT command is still being read.
+type delivery struct {
+	server *Server
+	mu     sync.Mutex
+	open   envelope
+}
+
+// checkAddress refuses an address that does not fit into a header field.
+func checkAddress(address string) error {
+	if len(address) > addressMax || strings.ContainsFunc(address, unicode.IsControl) {
+		return refusal(553, 1, 3, "the address is too long, or has control characters")
+	}
+	return nil
+}
+
+// Mail implements smtp.Session.
+func (d *delivery) Mail(from string, _ *smtp.MailOptions) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.open.from = from
+	return checkAddress(from)
+}
+
+// Rcpt implements smtp.Session.
+func (d *delivery) Rcpt(to string, _ *smtp.RcptOptions) error {
+	if err := checkAddress(to); err != nil {
+		return err
+	}
+	s := d.server
+	var user *mail.Recipient
+	err := s.ask(func(ctx context.Context) (err error) {
+		if err = s.Prepare(ctx); err == nil {
+			user, err = s.Store.Recipient(ctx, to)
+		}
+		return err
+	})
+	if err != nil {
+		return s.counted(err)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.open.to = append(d.open.to, recipient{to, user})
+	return nil
+}
+
+// Reset implements smtp.Session.
+func (d *delivery) Reset() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.open = envelope{}
+}
+
+func (d *delivery) envelope() envelope {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.open
+}
+
+// deliver adds a message to the INBOX of each recipient, and tells each answer. Each copy begins with the
+// fields Return-Path (RFC 5321 §4.4) and Delivered-To (RFC 9228).
+func (s *Server) deliver(ctx context.Context, e envelope, message []byte, tell func(i int, err error)) error {
+	tasks := max(1, min(copiesMax, copiesBytes/(1+len(message))))
+	return rt.Each(ctx, s.Env, "deliver", tasks, len(e.to), func(ctx context.Context, i int) error {
+		trace := "Return-Path: <" + e.from + ">\r\nDelivered-To: " + e.to[i].address + "\r\n"
+		tell(i, s.counted(e.to[i].user.Deliver(ctx, slices.Concat([]byte(trace), message))))
+		return nil
+	})
+}
+
+// counted counts what became of a recipient, and returns the answer.
+func (s *Server) counted(err error) error {
+	code, _ := mail.Reply(err)
+	s.Env.Count("mail_deliveries_total", 1, "status", strconv.Itoa(code))
+	return s.reply(err)
+}

@@ -1,0 +1,147 @@
+package mail
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress/flate"
+
+	"granary/core/mail"
+	"granary/core/mail/imap"
+	"granary/prod/config"
+)
+
+// handshakeMax bounds a TLS handshake.
+const handshakeMax = 30 * time.Second
+
+// longAgo is a deadline that has passed.
+var longAgo = time.Unix(1, 0)
+
+// acceptIMAP serves the connections of a listener until it is closed. With implicit they begin with TLS.
+func (s *Server) acceptIMAP(l net.Listener, implicit bool) error {
+	for {
+		raw, err := l.Accept()
+		if err != nil {
+			return err
+		}
+		s.sessions.Go("imap", func(ctx context.Context) error {
+			if err := s.serveIMAP(ctx, &imapConn{conn: raw, in: raw, tls: s.TLS}, implicit); err != nil {
+				s.Env.Debug("IMAP connection ended", "from", raw.RemoteAddr(), "err", err)
+			}
+			return nil
+		})
+	}
+}
+
+func (s *Server) serveIMAP(ctx context.Context, c *imapConn, implicit bool) error {
+	defer func() { c.conn.Close() }()
+	if implicit {
+		if err := c.StartTLS(ctx); err != nil {
+			return err
+		}
+	}
+	return s.imap.Serve(ctx, c)
+}
+
+func (s *Server) loginIMAP(ctx context.Context, c imap.Conn, address, password string) (*mail.Account, error) {
+	return s.login(ctx, config.IMAP, c.(*imapConn).conn, address, password)
+}
+
+// imapConn implements imap.Conn.
+type imapConn struct {
+	conn       net.Conn    // a *tls.Conn after StartTLS
+	in         io.Reader   // conn, or the decompressor over it
+	tls        *tls.Config // nil: no certificate, or TLS is on
+	compressed bool
+}
+
+// Read implements imap.Conn.
+func (c *imapConn) Read(ctx context.Context, p []byte) (n int, err error) {
+	err = until(ctx, c.conn.SetReadDeadline, func() (err error) {
+		n, err = c.in.Read(p)
+		return err
+	})
+	return n, err
+}
+
+// Write implements imap.Conn.
+func (c *imapConn) Write(ctx context.Context, p []byte) error {
+	if c.compressed {
+		p = deflate(p)
+	}
+	return until(ctx, c.conn.SetWriteDeadline, func() error {
+		_, err := c.conn.Write(p)
+		return err
+	})
+}
+
+// until runs a transfer, and interrupts it by a deadline when ctx ends.
+func until(ctx context.Context, setDeadline func(time.Time) error, transfer func() error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	interrupted := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		setDeadline(longAgo)
+		close(interrupted)
+	})
+	err := transfer()
+	if stop() {
+		return err
+	}
+	<-interrupted
+	setDeadline(time.Time{})
+	if err != nil {
+		return ctx.Err()
+	}
+	return nil
+}
+
+// Remote implements imap.Conn.
+func (c *imapConn) Remote() netip.Addr { return addrOf(c.conn) }
+
+// Secure implements imap.Conn.
+func (c *imapConn) Secure() bool { return secure(c.conn) }
+
+// CanStartTLS implements imap.Conn.
+func (c *imapConn) CanStartTLS() bool { return c.tls != nil }
+
+// StartTLS implements imap.Conn.
+func (c *imapConn) StartTLS(ctx context.Context) error {
+	conn := tls.Server(c.conn, c.tls)
+	c.conn, c.in, c.tls = conn, conn, nil
+	conn.SetDeadline(time.Now().Add(handshakeMax))
+	defer conn.SetDeadline(time.Time{})
+	return conn.HandshakeContext(ctx)
+}
+
+// Compress implements imap.Conn. Some clients end a command by zlib's partial flush, at which the standard
+// library's decompressor would go on waiting.
+func (c *imapConn) Compress(ahead []byte) {
+	c.compressed = true
+	c.in = flate.NewReaderOpts(io.MultiReader(bytes.NewReader(bytes.Clone(ahead)), c.conn),
+		flate.WithPartialBlock())
+}
+
+// compressors are shared by all connections, since one takes most of a megabyte.
+var compressors = sync.Pool{New: func() any {
+	w, _ := flate.NewWriter(nil, flate.BestSpeed) // the level is valid
+	return w
+}}
+
+// deflate returns blocks of a DEFLATE stream that refer to nothing before them, and end at a byte.
+func deflate(p []byte) []byte {
+	out := bytes.NewBuffer(make([]byte, 0, len(p)/2+64))
+	w := compressors.Get().(*flate.Writer)
+	defer compressors.Put(w)
+	w.Reset(out)
+	w.Write(p) // a bytes.Buffer does not fail
+	w.Flush()
+	return out.Bytes()
+}

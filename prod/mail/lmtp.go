@@ -1,0 +1,63 @@
+package mail
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/emersion/go-smtp"
+
+	"granary/core/fair"
+	"granary/prod/inbound"
+)
+
+// newLMTP returns the server of LMTP (RFC 2033). It takes lines of any length, since a refusal would bounce
+// mail that the MTA has accepted.
+func (s *Server) newLMTP() *smtp.Server {
+	server := s.newSMTP(func(c *smtp.Conn) (smtp.Session, error) {
+		from := addrOf(c.Conn())
+		if !local(c.Conn()) && !slices.ContainsFunc(s.LMTPFrom, func(p netip.Prefix) bool {
+			return p.Contains(from)
+		}) {
+			s.Env.Warn("an LMTP client is refused: see mail.lmtp_from", "from", from)
+			return nil, refusal(421, 7, 1, "%v may not deliver here: see mail.lmtp_from", from)
+		}
+		return &lmtpSession{delivery: delivery{server: s}, conn: c.Conn()}, nil
+	})
+	server.LMTP, server.MaxLineLength = true, int(s.Store.MessageMax())
+	return server
+}
+
+// lmtpSession implements smtp.LMTPSession. New connections do not evict it during a transaction.
+type lmtpSession struct {
+	delivery
+	conn net.Conn
+}
+
+// Mail implements smtp.Session.
+func (l *lmtpSession) Mail(from string, o *smtp.MailOptions) error {
+	inbound.SetIdle(l.conn, false)
+	return l.delivery.Mail(from, o)
+}
+
+// Reset implements smtp.Session.
+func (l *lmtpSession) Reset() {
+	inbound.SetIdle(l.conn, true)
+	l.delivery.Reset()
+}
+
+// LMTPData implements smtp.LMTPSession.
+func (l *lmtpSession) LMTPData(r io.Reader, status smtp.StatusCollector) error {
+	s, e := l.server, l.envelope()
+	return s.reply(s.receive(fair.Client{}, r, func(ctx context.Context, message []byte) error {
+		return s.deliver(ctx, e, message, func(i int, err error) { status.SetStatus(e.to[i].address, err) })
+	}))
+}
+
+// Data implements smtp.Session. go-smtp calls LMTPData instead.
+func (l *lmtpSession) Data(io.Reader) error { return refusal(451, 3, 0, "this is an LMTP server") }
+
+// Logout implements smtp.Session.
+func (l *lmtpSession) Logout() error { return nil }

@@ -1,0 +1,211 @@
+package mail
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"mime"
+	"net"
+	netmail "net/mail"
+	"strings"
+
+	"github.com/emersion/go-sasl"
+	"github.com/emersion/go-smtp"
+
+	"granary/core/fair"
+	"granary/core/mail"
+	"granary/prod/config"
+)
+
+// lineMax bounds a line of submission, in bytes. Strangers can send one.
+const lineMax = 64 << 10
+
+// newSubmission returns the server of message submission (RFC 6409).
+func (s *Server) newSubmission() *smtp.Server {
+	server := s.newSMTP(func(c *smtp.Conn) (smtp.Session, error) {
+		return &submission{local: delivery{server: s}, relay: relaying{Relay: s.Relay, host: s.Host},
+			server: s, conn: c.Conn()}, nil
+	})
+	server.TLSConfig, server.MaxLineLength = s.TLS, lineMax
+	server.AllowInsecureAuth = true // the session knows whether its client is on this machine
+	return server
+}
+
+// submission implements smtp.AuthSession.
+type submission struct {
+	server   *Server
+	conn     net.Conn
+	account  *mail.Account // nil until the login
+	password string
+	local    delivery // without a relay
+	relay    relaying
+}
+
+// AuthMechanisms implements smtp.AuthSession.
+func (u *submission) AuthMechanisms() []string {
+	if !secure(u.conn) {
+		return nil
+	}
+	return []string{sasl.Plain, sasl.Login}
+}
+
+// Auth implements smtp.AuthSession.
+func (u *submission) Auth(mechanism string) (sasl.Server, error) {
+	switch {
+	case !secure(u.conn):
+		return nil, refusal(538, 7, 11, "a password needs TLS")
+	case mechanism == sasl.Login:
+		return &saslLogin{login: u.login}, nil
+	case mechanism != sasl.Plain:
+		return nil, smtp.ErrAuthUnknownMechanism
+	}
+	return sasl.NewPlainServer(func(identity, address, password string) error {
+		if identity != "" && identity != address {
+			return smtp.ErrAuthFailed
+		}
+		return u.login(address, password)
+	}), nil
+}
+
+func (u *submission) login(address, password string) error {
+	err := u.server.ask(func(ctx context.Context) (err error) {
+		u.account, err = u.server.login(ctx, config.Submission, u.conn, address, password)
+		return err
+	})
+	switch {
+	case errors.Is(err, mail.ErrPassword):
+		return smtp.ErrAuthFailed
+	case err != nil:
+		return refusal(454, 7, 0, "the password cannot be checked now: try again later")
+	}
+	u.password = password
+	return nil
+}
+
+// saslLogin is the mechanism LOGIN, the only one of some clients.
+type saslLogin struct {
+	login   func(address, password string) error
+	address []byte
+}
+
+// Next implements sasl.Server.
+func (l *saslLogin) Next(response []byte) (challenge []byte, done bool, err error) {
+	switch {
+	case l.address != nil:
+		return nil, true, l.login(string(l.address), string(response))
+	case response == nil:
+		return []byte("Username:"), false, nil
+	}
+	l.address = response
+	return []byte("Password:"), false, nil
+}
+
+// Mail implements smtp.Session. The sender is empty in receipts.
+func (u *submission) Mail(from string, o *smtp.MailOptions) error {
+	if u.account == nil || !u.account.Valid(u.password) {
+		return refusal(530, 7, 0, "log in first")
+	}
+	err := u.server.ask(func(ctx context.Context) error {
+		if from != "" {
+			if err := u.checkOwner(ctx, from); err != nil {
+				return err
+			}
+		}
+		if u.relay.Relay == nil {
+			return u.local.Mail(from, o)
+		}
+		return u.relay.begin(ctx, from, o)
+	})
+	return u.server.reply(err)
+}
+
+// checkOwner refuses an address that is not the user's.
+func (u *submission) checkOwner(ctx context.Context, address string) error {
+	if err := checkAddress(address); err != nil {
+		return err
+	}
+	owns, err := u.account.Owns(ctx, address)
+	if err == nil && !owns {
+		return refusal(550, 7, 1, "%+q is not an address of yours", address)
+	}
+	return err
+}
+
+// Rcpt implements smtp.Session.
+func (u *submission) Rcpt(to string, o *smtp.RcptOptions) error {
+	if u.relay.Relay == nil {
+		return u.local.Rcpt(to, o)
+	}
+	return u.server.reply(u.relay.add(to))
+}
+
+// Data implements smtp.Session. SMTP has one answer for all recipients: after a failure some may have the
+// message.
+func (u *submission) Data(r io.Reader) error {
+	s, e := u.server, u.local.envelope()
+	client := fair.Client{Credential: u.account.Address()}
+	return s.reply(s.receive(client, r, func(ctx context.Context, message []byte) error {
+		if err := u.checkAuthors(ctx, message); err != nil {
+			return err
+		}
+		if u.relay.Relay != nil {
+			return u.relay.send(message)
+		}
+		answers := make([]error, len(e.to))
+		err := s.deliver(ctx, e, message, func(i int, err error) { answers[i] = err })
+		return cmp.Or(err, cmp.Or(answers...))
+	}))
+}
+
+// checkAuthors refuses a message unless its field From has only addresses of the user. A relay would sign it.
+func (u *submission) checkAuthors(ctx context.Context, message []byte) error {
+	list := authors(message)
+	if len(list) == 0 || len(list) > recipientsMax {
+		return refusal(550, 6, 0, "the message needs one field From, with an address")
+	}
+	for _, author := range list {
+		if err := u.checkOwner(ctx, author.Address); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// authors returns the addresses in the field From; none unless there is exactly one such field. It accepts no
+// header in which another program might find a second one.
+func authors(message []byte) []*netmail.Address {
+	header, _, _ := bytes.Cut(message, []byte("\r\n\r\n"))
+	if n := bytes.Count(header, []byte("\r\n")); bytes.Count(header, []byte("\r")) != n {
+		return nil
+	}
+	m, err := netmail.ReadMessage(bytes.NewReader(message))
+	if err != nil || len(m.Header["From"]) != 1 {
+		return nil
+	}
+	for name := range m.Header {
+		if strings.ContainsAny(name, " \t") {
+			return nil
+		}
+	}
+	anyCharset := func(_ string, r io.Reader) (io.Reader, error) { return r, nil } // of display names
+	parser := netmail.AddressParser{WordDecoder: &mime.WordDecoder{CharsetReader: anyCharset}}
+	list, _ := parser.ParseList(m.Header.Get("From"))
+	return list
+}
+
+// Reset implements smtp.Session.
+func (u *submission) Reset() {
+	u.local.Reset()
+	u.relay.end()
+}
+
+// Logout implements smtp.Session.
+func (u *submission) Logout() error {
+	u.relay.end()
+	if u.account != nil {
+		u.account.Close()
+	}
+	return nil
+}
