@@ -24,6 +24,26 @@ func FuzzMessage(f *testing.F) {
 	f.Fuzz(func(t *testing.T, message []byte) { checkMessage(t, message) })
 }
 
+// A stored part that can be read is safe to describe.
+//
+//fuzz:others
+func FuzzStoredPart(f *testing.F) {
+	for _, path := range samples(f) {
+		stored, _ := codec.Marshal(Parse(read(f, path)))
+		f.Add(stored)
+	}
+	f.Fuzz(func(t *testing.T, stored []byte) {
+		var root Part
+		if codec.Unmarshal(stored, &root) != nil {
+			return
+		}
+		root.AppendStructure(nil, Format{Extended: true, Rev2: true})
+		if offset, n, _ := root.Section([]int{1, 1}, Text); offset < 0 || n < 0 || n > root.End-offset {
+			t.Fatalf("%d bytes at %d, of %d", n, offset, root.End)
+		}
+	})
+}
+
 func samples(t testing.TB) []string {
 	paths, err := filepath.Glob("testdata/*.eml")
 	if err != nil || len(paths) == 0 {
