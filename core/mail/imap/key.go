@@ -50,9 +50,16 @@ type key func(c *candidate) verdict
 // keyParser reads search keys, and notes what they use.
 type keyParser struct {
 	*parser
+	charset  string // of texts
 	count    int
 	modSeq   bool
 	numbered bool // by sequence numbers
+}
+
+// searched reads a text to search for, and returns it in UTF-8.
+func (p *keyParser) searched() string {
+	text, _ := mime.FromCharset(p.space().astring(), p.charset) // parseSearch refuses an unknown charset
+	return text
 }
 
 // keys reads one or more keys, all of which a message must match.
@@ -94,11 +101,11 @@ func (p *keyParser) key() key {
 	case "UID":
 		return inSet(p.space().set(true))
 	case "BCC", "CC", "FROM", "SUBJECT", "TO":
-		return inField(word, p.space().astring())
+		return inField(word, p.searched())
 	case "HEADER":
-		return inField(p.space().astring(), p.space().astring())
+		return inField(p.space().astring(), p.searched())
 	case "BODY", "TEXT":
-		return inText(p.space().astring(), word == "TEXT")
+		return inText(p.searched(), word == "TEXT")
 	case "SENTBEFORE", "SENTON", "SENTSINCE":
 		return sent(p.day(strings.TrimPrefix(word, "SENT")))
 	default:

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"granary/core/mail"
+	"granary/core/mail/mime"
 	"granary/core/rt"
 )
 
@@ -49,12 +49,12 @@ func parseSearch(p *parser) action {
 	c.all = c.all || !c.save && !c.tells()
 	charset := "UTF-8"
 	if p.accept(" CHARSET ") {
-		charset = strings.ToUpper(p.astring())
+		charset = p.astring()
 	}
-	keys := keyParser{parser: p.space()}
+	keys := keyParser{parser: p.space(), charset: charset}
 	c.key = keys.keys()
 	c.modSeq, c.numbered = keys.modSeq, keys.numbered
-	if charset != "UTF-8" && charset != "US-ASCII" {
+	if _, known := mime.FromCharset("", charset); !known {
 		return func(s *session) error {
 			c.remember(s, nil)
 			return no("BADCHARSET (UTF-8 US-ASCII)", "Search in UTF-8.")

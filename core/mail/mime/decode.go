@@ -90,6 +90,12 @@ func appendUnescaped(dst, text []byte) []byte {
 	}
 }
 
+// FromCharset converts a text to UTF-8. It reports false if the charset is unknown.
+func FromCharset(text, charset string) (string, bool) {
+	_, err := htmlindex.Get(charset)
+	return toUTF8([]byte(text), charset), err == nil
+}
+
 // toUTF8 converts a text from a charset, named as browsers know it. Without a known charset the text is UTF-8
 // if it can be, and else Windows-1252.
 func toUTF8(text []byte, charset string) string {
