@@ -19,6 +19,7 @@ type Total struct {
 	Sometimes map[string]int // number of seeds that reached each state
 	Hashes    map[uint64]bool
 	Unknown   int
+	Mail      bool // the seeds are those of mail
 }
 
 // NewTotal returns an empty total.
@@ -29,6 +30,7 @@ func NewTotal() *Total {
 // Add adds a result.
 func (t *Total) Add(r *Result) {
 	t.Seeds++
+	t.Mail = r.Plan.Config.Mail
 	t.Ops += r.Ops
 	t.Events += r.Events
 	t.Virtual += r.Virtual

@@ -3,6 +3,7 @@ package campaign
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -153,7 +154,7 @@ func TestStreamsAreSplit(t *testing.T) {
 // TestRareStatesExist: the code reports each of the rare states that campaigns must reach.
 func TestRareStatesExist(t *testing.T) {
 	var code strings.Builder
-	for _, dir := range []string{"../../core", "../disk", "../fault", "../campaign"} {
+	for _, dir := range []string{"../../core", "../disk", "../fault", "../campaign", "../workload"} {
 		err := filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err
@@ -166,7 +167,7 @@ func TestRareStatesExist(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range Rare {
+	for _, name := range slices.Concat(Rare, RareInMail) {
 		if !strings.Contains(code.String(), `Sometimes("`+name+`"`) {
 			t.Errorf("nothing in core or sim/disk reports %q", name)
 		}

@@ -13,8 +13,8 @@ import (
 // mailSpan is the virtual time in which mail clients work and faults happen. mailSteps is the number of their
 // steps in it.
 const (
-	mailSpan  = 40 * time.Second
-	mailSteps = 160
+	mailSpan  = 30 * time.Second
+	mailSteps = 120
 )
 
 // drawMail draws a plan with three sites, a mail server in every node, and mail clients.
@@ -28,7 +28,7 @@ func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 	if r.IntN(6) == 0 {
 		c.Nodes = append(c.Nodes, "a2")
 	}
-	c.Buggify, c.NoSync, c.Resting = r.IntN(8) > 0, false, o.Resting
+	c.Buggify, c.NoSync, c.Resting = r.IntN(3) > 0, false, o.Resting
 	p.Mail = messages.Draw(stream(11), cmp.Or(o.Ops, mailSteps), len(c.Nodes), span)
 	if o.Calm {
 		return
@@ -60,9 +60,6 @@ func (r *run) mail() error {
 			return fmt.Errorf("workload of day %d: %w", day, err)
 		}
 		if err := r.heal(); err != nil {
-			return err
-		}
-		if err := r.w.Sched.Run(grace); err != nil {
 			return err
 		}
 	}

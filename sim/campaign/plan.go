@@ -66,7 +66,7 @@ type Config struct {
 	Settle     time.Duration `json:"settle,omitempty"`  // from the healing to the verification; 0: a minute
 	Level      check.Level   `json:"level,omitempty"`   // of the bucket; empty: read-after-write
 	Mail       bool          `json:"mail,omitempty"`    // every node has a mail server
-	// MailFaults is how many of a thousand requests of mail servers are delayed, lost or fatal.
+	// MailFaults is how many of a thousand reads of mail servers are delayed, lost or fatal; see messages.Config.
 	MailFaults int `json:"mailfaults,omitempty"`
 	// Victims are the nodes that may lose data, or fail for good. Late operations go to the other nodes, and
 	// so does a first verification while the victims are still gone.
@@ -96,6 +96,7 @@ func (p *Plan) world(o Options) (world.Options, error) {
 	w := world.Default(p.Seed, t)
 	w.Sched.Shuffle, w.Sched.YieldPerMille, w.Sched.Buggify = c.Shuffle, c.Yield, c.Buggify
 	w.Sched.Mutants, w.Sched.Log, w.Sched.Window = p.Mutants, o.Log, o.Window
+	w.Sched.Sites = []string{"mail early checkpoint"}
 	w.Net.Observe = o.Observe
 	w.Commit, w.NoSync, w.Compress, w.EncodeSelf = c.Commit, c.NoSync, c.Compress, c.EncodeSelf
 	w.Resting, w.Gateways, w.GC = c.Resting, c.Gateways, table.GC{

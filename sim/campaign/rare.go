@@ -65,11 +65,36 @@ var Rare = []string{
 	"write retried with a higher stamp",
 }
 
+// RareInMail is Rare for the standard seeds of mail.
+var RareInMail = []string{
+	"a conditional change of flags was refused",
+	"a mail server crashed at a request",
+	"mail UIDs skipped",
+	"mail blob not ready for its claim",
+	"mail blob swept",
+	"mail checkpoint replaced while it was read",
+	"mail checkpoints collided",
+	"mail claims collided",
+	"mail conditional changes collided",
+	"mail late change repeated",
+	"mail late message filed again",
+	"mail marker expired",
+	"mail stamp missing",
+}
+
+// rare returns the rare states that the seeds must reach.
+func (t *Total) rare() []string {
+	if t.Mail {
+		return RareInMail
+	}
+	return Rare
+}
+
 // Reached lists the rare states that were reached, with their numbers of seeds, and those of Rare that were
 // not.
 func (t *Total) Reached() string {
 	var b strings.Builder
-	names := append(slices.Sorted(maps.Keys(t.Sometimes)), Rare...)
+	names := append(slices.Sorted(maps.Keys(t.Sometimes)), t.rare()...)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		fmt.Fprintf(&b, "  %6d  %s\n", t.Sometimes[name], name)
@@ -78,13 +103,14 @@ func (t *Total) Reached() string {
 }
 
 // Missing lists the states of Rare that were never reached, and the kinds of faults that never happened.
+// For mail it lists those of RareInMail.
 func (t *Total) Missing() (names []string) {
 	for _, f := range fault.Kinds() {
-		if t.Faults[f.Kind] == 0 {
+		if t.Faults[f.Kind] == 0 && !t.Mail {
 			names = append(names, "fault "+string(f.Kind))
 		}
 	}
-	for _, name := range Rare {
+	for _, name := range t.rare() {
 		if t.Sometimes[name] == 0 {
 			names = append(names, name)
 		}

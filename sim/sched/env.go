@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"granary/core/rt"
@@ -300,7 +301,7 @@ func (e *Env) Buggify(name string, p float64) bool {
 	}
 	on, known := e.s.sites[name]
 	if !known {
-		on = e.s.stream("buggify/"+name).IntN(4) == 0
+		on = e.s.stream("buggify/"+name).IntN(4) == 0 || slices.Contains(e.s.opts.Sites, name)
 		e.s.sites[name] = on
 	}
 	return on && e.Rand("buggify/"+name).Float64() < p

@@ -21,6 +21,8 @@ type Options struct {
 	YieldPerMille int
 	// Buggify enables env.Buggify; each site is then enabled for about a quarter of the seeds.
 	Buggify bool
+	// Sites are sites of env.Buggify that are enabled whenever Buggify is.
+	Sites []string
 	// Mutants are the names for which env.Mutant is true. Only a build with mutants accepts any; "" means
 	// none.
 	Mutants []string

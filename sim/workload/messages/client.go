@@ -34,10 +34,11 @@ type session struct {
 	close  func()
 	work   *rt.Queue[func()]
 
-	account *mail.Account // nil: not logged in
-	box     *mail.Mailbox // nil: none is open
-	info    mail.Info     // of box
-	id      int           // identifies box in the history
+	account  *mail.Account // nil: not logged in
+	box      *mail.Mailbox // nil: none is open
+	info     mail.Info     // of box
+	id       int           // identifies box in the history
+	unfollow func()
 }
 
 // errGone means that a client has disconnected, or lost its server.
@@ -96,6 +97,7 @@ func (s *session) logout() {
 
 func (s *session) unselect() {
 	if s.box != nil {
+		s.unfollow()
 		s.box.Close()
 		s.box = nil
 	}
@@ -109,8 +111,8 @@ func (s *session) view(name string, stale bool) (v *mail.View, start check.MailO
 	case s.box == nil || s.info.Name != name:
 		s.unselect()
 		if s.box, s.info, err = s.account.Open(s.ctx, name); err == nil {
-			s.sessions++
-			s.id, v = s.sessions, s.box.View()
+			s.id, v = int(call), s.box.View()
+			defer s.follow(v)
 		}
 	case stale:
 		v, fresh = s.box.View(), false
@@ -126,6 +128,23 @@ func (s *session) view(name string, stale bool) (v *mail.View, start check.MailO
 	return v, start, nil
 }
 
+// follow records every later view of the open mailbox, since some client might be told of it.
+func (s *session) follow(v *mail.View) {
+	box, info := s.box, s.info
+	var ctx context.Context
+	ctx, s.unfollow = s.server.env.WithCancel(s.ctx)
+	s.server.env.Go("follow", func() {
+		for err := error(nil); ; {
+			if v, err = box.Wait(ctx, v); err != nil {
+				return
+			}
+			if !slices.ContainsFunc(s.views, func(old shown) bool { return old.view == v }) {
+				s.record(s.op(check.MailView, info), v)
+			}
+		}
+	})
+}
+
 // op returns an operation on a mailbox that begins now.
 func (s *session) op(kind check.MailKind, box mail.Info) check.MailOp {
 	return check.MailOp{Kind: kind, Who: s.who, At: s.World.Sched.Now(), Call: s.History.Tick(),
@@ -133,12 +152,12 @@ func (s *session) op(kind check.MailKind, box mail.Info) check.MailOp {
 }
 
 // begin records an operation on some messages.
-func (s *session) begin(op check.MailOp, list ...mail.Message) *check.MailOp {
+func (r *Run) begin(op check.MailOp, list ...mail.Message) *check.MailOp {
 	for _, m := range list {
 		op.Messages = append(op.Messages, check.MailMessage{UID: uint32(m.UID), Text: int(m.Size),
 			ModSeq: m.ModSeq, Flags: string(m.Flags)})
 	}
-	s.History.Ops = append(s.History.Ops, &op)
+	r.History.Ops = append(r.History.Ops, &op)
 	return &op
 }
 
@@ -150,12 +169,16 @@ func (s *session) end(op *check.MailOp, err error) error {
 	return err
 }
 
+// record records a view.
+func (s *session) record(op check.MailOp, v *mail.View) {
+	op.Return, op.UIDNext, op.ModSeq = s.History.Tick(), uint32(v.UIDNext), v.HighestModSeq
+	s.views = append(s.views, shown{s.begin(op, v.Messages...), v})
+}
+
 // show records a view, and brings the client's cache up to date with it.
 func (s *session) show(op check.MailOp, v *mail.View, session int) {
-	op.Kind, op.Session, op.UIDNext, op.ModSeq = check.MailView, session, uint32(v.UIDNext), v.HighestModSeq
-	op.Return = s.History.Tick()
-	s.begin(op, v.Messages...)
-	if s.ctx.Err() != nil {
+	op.Session = session
+	if s.record(op, v); s.ctx.Err() != nil {
 		return // the client does not listen any more
 	}
 	c := s.client.caches[op.Name]

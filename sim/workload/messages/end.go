@@ -2,8 +2,10 @@ package messages
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"granary/core/mail"
 	"granary/core/rt"
@@ -13,58 +15,66 @@ import (
 
 // End records the final state, and returns all violations. Every request must succeed now.
 //
-//  1. Every server opens every mailbox, and rests. Then it must show the final state without being asked.
+//  1. Every server opens every mailbox, and rests. One more message is delivered meanwhile. Then the server
+//     must show the final state without being asked.
 //  2. A new server shows every mailbox, and reads every message.
-//  3. Every client brings its caches up to date, once.
+//  3. Every client brings its caches up to date, once. So do imagined clients: see imagine.
 //  4. No disk may have text of the user.
 func (r *Run) End() ([]check.Violation, error) {
 	r.healed = true
-	err := r.World.Do(limit, func(ctx context.Context) error {
-		if err := r.World.Env.Sleep(ctx, 2*delayMax); err != nil {
-			return err
-		}
-		var boxes []mail.Info
-		cold, reader := r.start(0), newClient("reader")
-		err := r.call(newClient("lister"), r.server(0), limit, func(s *session) (err error) {
-			if err = s.login(); err == nil {
-				boxes, err = s.mailboxes()
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		n := len(boxes) * len(r.servers)
-		err = rt.Each(ctx, r.World.Env, "mail watcher", n, n, func(_ context.Context, i int) error {
-			return r.call(newClient("watcher"), r.server(i), limit,
-				func(s *session) error { return s.watch(boxes[i/len(r.servers)].Name) })
-		})
-		for _, box := range boxes {
-			if err == nil {
-				err = r.call(reader, cold, limit, func(s *session) error { return s.readAll(box.Name) })
-			}
-		}
-		if err != nil {
-			return err
-		}
-		n = len(r.clients)
-		return rt.Each(ctx, r.World.Env, "mail client", n, n, func(_ context.Context, i int) error {
-			return r.call(r.clients[i], r.server(i), limit, func(s *session) error { return s.catchUp(boxes) })
-		})
-	})
-	if err != nil {
+	if err := r.World.Do(limit, r.verify); err != nil {
 		return r.found, err
 	}
 	return slices.Concat(r.found, check.Mail(r.History), r.exposed()), nil
 }
 
-// watch opens a mailbox, rests, and records what the server shows then.
-func (s *session) watch(name string) error {
-	if err := s.login(); err != nil {
+func (r *Run) verify(ctx context.Context) error {
+	if err := r.World.Env.Sleep(ctx, rest); err != nil {
 		return err
 	}
+	var boxes []mail.Info
+	// together has n clients work at the same time, after a login.
+	together := func(n int, who func(int) (*client, *server), f func(*session, int) error) error {
+		return rt.Each(ctx, r.World.Env, "mail client", n, n, func(_ context.Context, i int) error {
+			c, at := who(i)
+			return r.call(c, at, limit, func(s *session) error {
+				if err := s.login(); err != nil {
+					return err
+				}
+				return f(s, i)
+			})
+		})
+	}
+	cold := r.start(0)
+	reader := func(int) (*client, *server) { return newClient("reader"), cold }
+	watcher := func(i int) (*client, *server) { return newClient("watcher"), r.server(i) }
+	known := func(i int) (*client, *server) { return r.clients[i], r.server(i) }
+	err := together(1, watcher, func(s *session, _ int) (err error) {
+		boxes, err = s.mailboxes()
+		return err
+	})
+	if nodes := len(r.servers); err == nil {
+		err = together(len(boxes)*nodes, watcher,
+			func(s *session, i int) error { return s.watch(boxes[i/nodes].Name) })
+	}
+	if err == nil {
+		err = together(len(boxes), reader, func(s *session, i int) error { return s.readAll(boxes[i].Name) })
+	}
+	if err == nil {
+		err = together(len(r.clients), known, func(s *session, _ int) error { return s.catchUp(boxes) })
+	}
+	return err
+}
+
+// watch opens a mailbox, rests, and records what the server shows then.
+func (s *session) watch(name string) error {
 	if _, _, err := s.view(name, false); err != nil {
 		return err
+	}
+	if name == mail.Inbox && s.server == s.servers[0] {
+		if err := errors.Join(s.server.env.Sleep(s.ctx, time.Second), s.deliver(textMin-1)); err != nil {
+			return err
+		}
 	}
 	if err := s.server.env.Sleep(s.ctx, rest); err != nil {
 		return err
@@ -74,42 +84,38 @@ func (s *session) watch(name string) error {
 }
 
 // final records a final view.
-func (s *session) final(name string, stale bool) (*mail.View, error) {
-	v, _, err := s.view(name, stale)
-	if err == nil {
-		s.History.Ops[len(s.History.Ops)-1].Final = true
+func (s *session) final(name string, stale bool) (shown, error) {
+	_, op, err := s.view(name, stale)
+	if err != nil {
+		return shown{}, err
 	}
-	return v, err
+	v := s.views[slices.IndexFunc(s.views, func(v shown) bool { return v.Call == op.Call })]
+	v.Final = true
+	return v, nil
 }
 
 // readAll records a final view, and reads its messages.
 func (s *session) readAll(name string) error {
-	if err := s.login(); err != nil {
-		return err
-	}
 	v, err := s.final(name, false)
 	if err != nil {
 		return err
 	}
-	return s.read(v.Messages, true)
+	s.imagine(v)
+	return s.read(v.view.Messages, true)
 }
 
 // catchUp brings the client's caches of some mailboxes up to date, and records them.
 func (s *session) catchUp(boxes []mail.Info) error {
-	if err := s.login(); err != nil {
-		return err
-	}
 	for _, box := range boxes {
 		if s.client.caches[box.Name] == nil {
 			continue
 		}
 		s.unselect() // the name may have another mailbox by now
-		if _, err := s.final(box.Name, false); err != nil {
+		v, err := s.final(box.Name, false)
+		if err != nil {
 			return err
 		}
-		c, op := s.client.caches[box.Name], s.op(check.MailCache, box)
-		op.Final, op.Return, op.UIDNext, op.ModSeq = true, s.History.Tick(), uint32(c.next), c.modSeq
-		s.begin(op, c.messages...)
+		s.recordCache(s.who, s.client.caches[box.Name], v)
 	}
 	return nil
 }

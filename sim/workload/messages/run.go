@@ -19,7 +19,7 @@ import (
 type Config struct {
 	World   *world.World // formed
 	Steps   []Step
-	Faults  int // per mille of the servers' requests, and of the answers, that are delayed, lost or fatal
+	Faults  int // per mille of the servers' reads that are delayed, lost or fatal; writes have more
 	History *check.MailHistory
 }
 
@@ -27,14 +27,14 @@ type Config struct {
 // run the world.
 type Run struct {
 	Config
-	key      bucket.Key
-	inbox    mail.Info
-	servers  []*server // by node
-	clients  []*client
-	sessions int // number of times that a mailbox was opened
-	lastDay  int
-	healed   bool // links have no more faults
-	found    []check.Violation
+	key     bucket.Key
+	inbox   mail.Info
+	servers []*server // by node
+	clients []*client
+	views   []shown // in the order of the history
+	lastDay int
+	healed  bool // links have no more faults
+	found   []check.Violation
 }
 
 const (
@@ -42,8 +42,8 @@ const (
 	limit = 30 * time.Minute
 	// overtime is how long after its time a step may begin. Clients of a node that hangs wait long for each.
 	overtime = 30 * time.Second
-	// rest is the virtual time in which servers with an open mailbox must agree on it.
-	rest = 45 * time.Second
+	// rest is the virtual time in which nodes reconnect, and in which servers must agree on an open mailbox.
+	rest = 20 * time.Second
 )
 
 // Start adds the user.
