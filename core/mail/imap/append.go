@@ -86,8 +86,7 @@ func (s *session) showAdded(to mail.Info, uids []mail.UID) error {
 // parseReplace reads REPLACE (RFC 8508).
 func parseReplace(p *parser) action {
 	old := p.space().set(p.uid)
-	single := len(old.fixed) == 1 && old.fixed[0].First == old.fixed[0].Last && !old.star
-	if !single && (len(old.fixed) > 0 || old.high > 0 || old.saved) {
+	if !old.single() {
 		p.refuse(bad("REPLACE takes one message."))
 	}
 	name, message := p.space().mailbox(), p.message()

@@ -25,6 +25,7 @@ const (
 	numbered                    // without UID, no EXPUNGE may be sent while it runs (RFC 9051 §7.5.1)
 	writes                      // it changes the selected mailbox
 	messages                    // its literals are messages
+	selects                     // after its NO no mailbox is selected
 )
 
 // verb describes a command.
@@ -49,7 +50,7 @@ var verbs = map[string]verb{
 	"CREATE":       {loggedIn, 0, parseCreate},
 	"DELETE":       {loggedIn, 0, parseDelete},
 	"ENABLE":       {loggedIn, 0, parseEnable},
-	"EXAMINE":      {loggedIn, 0, parseSelect(true)},
+	"EXAMINE":      {loggedIn, selects, parseSelect(true)},
 	"GETQUOTA":     {loggedIn, 0, parseGetQuota},
 	"GETQUOTAROOT": {loggedIn, 0, parseGetQuotaRoot},
 	"IDLE":         {loggedIn, 0, plain((*session).idle)},
@@ -57,7 +58,7 @@ var verbs = map[string]verb{
 	"LSUB":         {loggedIn, 0, parseLsub},
 	"NAMESPACE":    {loggedIn, 0, plain((*session).namespace)},
 	"RENAME":       {loggedIn, 0, parseRename},
-	"SELECT":       {loggedIn, 0, parseSelect(false)},
+	"SELECT":       {loggedIn, selects, parseSelect(false)},
 	"SETQUOTA":     {loggedIn, 0, parseSetQuota},
 	"STATUS":       {loggedIn, 0, parseStatus},
 	"SUBSCRIBE":    {loggedIn, 0, parseSubscribe(true)},

@@ -2,22 +2,9 @@ package imap
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"slices"
 
 	"granary/core/mail"
-	"granary/core/rt"
-)
-
-const (
-	// summaryBatch is how many summaries are asked for at a time.
-	summaryBatch = 1000
-	// A FETCH reads up to aheadMessages at the same time, and stops when they have aheadBytes together.
-	aheadMessages = 32
-	aheadBytes    = 2 << 20
-	// aheadMax is the most that is read ahead of one message, in bytes. More is streamed.
-	aheadMax = 1 << 20
 )
 
 // fetch is the command FETCH.
@@ -140,8 +127,12 @@ func (f *fetch) markSeen(s *session, indexes []int) error {
 // stream tells of messages whose summaries are needed. It goes on after a message that cannot be read, and
 // returns the error of the first such one.
 func (f *fetch) stream(s *session, indexes []int) (first error) {
+	contents := s.contents
+	if len(indexes) == 1 {
+		contents = func(one []int) ([]content, error) { return f.pipelined(s, one[0]) }
+	}
 	for batch := range slices.Chunk(indexes, summaryBatch) {
-		list, err := s.contents(batch)
+		list, err := contents(batch)
 		if err != nil {
 			return err
 		}
@@ -161,46 +152,6 @@ func (f *fetch) stream(s *session, indexes []int) (first error) {
 		}
 	}
 	return first
-}
-
-// readAhead reads what the items need of the first few messages, at the same time. It returns their number.
-func (f *fetch) readAhead(s *session, list []content) (n int) {
-	var reads []*content
-	for bytes := int64(0); n < len(list) && len(reads) < aheadMessages && bytes < aheadBytes; n++ {
-		c := &list[n]
-		if c.err != nil {
-			continue
-		}
-		if c.ahead = f.hull(c.summary); 0 < c.ahead.n && c.ahead.n <= aheadMax {
-			reads, bytes = append(reads, c), bytes+c.ahead.n
-		}
-	}
-	if len(reads) == 0 {
-		return n
-	}
-	err := rt.Each(s.ctx, s.env, "imap fetch", len(reads), len(reads), func(ctx context.Context, i int) error {
-		c := reads[i]
-		c.bytes, c.err = s.load(ctx, c.summary, c.ahead)
-		return nil
-	})
-	if err != nil { // a panic
-		list[0].err = errors.Join(errUnavailable, err)
-	}
-	return n
-}
-
-// hull returns the least range of a message that has all that the items need beyond its summary.
-func (f *fetch) hull(summary *mail.Summary) extent {
-	from, to := summary.Size, int64(0)
-	for _, it := range f.items {
-		if it.section == nil {
-			continue
-		}
-		if e := it.section.source(summary.Root); e.n > 0 && e.end() > int64(len(summary.Header)) {
-			from, to = min(from, e.offset), max(to, e.end())
-		}
-	}
-	return extent{from, max(0, to-from)}
 }
 
 // tell sends the response for one message. After an error it has the items before the one that failed.

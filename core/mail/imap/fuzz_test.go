@@ -75,7 +75,7 @@ func FuzzCommand(f *testing.F) {
 				t.Fatalf("the response would have the tag %q and %q", c.tag, text)
 			}
 		}
-		if address, password, err := parsePlain(string(data)); err == nil && len(address+password) > len(data) {
+		if address, password, _ := parsePlain(string(data)); strings.Contains(address+password, "\x00") {
 			t.Fatalf("PLAIN made %q and %q", address, password)
 		}
 		if text := string(data); utf8.ValidString(text) {

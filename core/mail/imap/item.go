@@ -188,7 +188,7 @@ func (c *section) cut(size int64) extent {
 	return extent{offset, min(c.n, size-offset)}
 }
 
-// source returns the bytes of a message that the section is made from. They are none if there is no such part.
+// source returns the bytes of a message that the section is made from; none if there is no such part.
 func (c *section) source(root *mime.Part) extent {
 	offset, n, ok := root.Section(c.path, c.specifier)
 	switch {

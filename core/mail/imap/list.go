@@ -88,6 +88,14 @@ func (p *parser) patterns() (patterns []string) {
 	return patterns
 }
 
+// withInbox returns a pattern in which INBOX, if it is the first level, is in upper case.
+func withInbox(pattern string) string {
+	if first, _, _ := strings.Cut(pattern, mail.Separator); strings.EqualFold(first, mail.Inbox) {
+		return mail.Inbox + pattern[len(first):]
+	}
+	return pattern
+}
+
 // matches reports whether a name fits a pattern, where * is any text and % any text within a level.
 // Cost: at most the product of their lengths.
 func matches(pattern, name string) bool {
@@ -128,7 +136,8 @@ func (l *listing) entries(s *session, boxes []mail.Info) (list []*entry) {
 		if tree[name] == nil {
 			encoded := s.encoded(name)
 			matched := slices.ContainsFunc(l.patterns, func(pattern string) bool {
-				return matches(pattern, encoded) || name == mail.Inbox && matches(strings.ToUpper(pattern), name)
+				return matches(pattern, encoded) ||
+					name == mail.Inbox && matches(strings.ToUpper(pattern), name)
 			})
 			tree[name] = &entry{Info: mail.Info{Name: name}, matched: matched}
 		}

@@ -9,7 +9,7 @@ import (
 	"granary/core/mail"
 )
 
-// uses are the special uses that a new mailbox can have (RFC 6154). The others are those of virtual mailboxes.
+// uses are the special uses that a new mailbox can have (RFC 6154). The others are virtual mailboxes.
 var uses = []string{`\Archive`, `\Drafts`, `\Junk`, `\Sent`, `\Trash`}
 
 func parseCreate(p *parser) action {
@@ -82,31 +82,15 @@ func (p *parser) statusItems() []string {
 func parseStatus(p *parser) action {
 	name, items := p.space().mailbox(), p.space().statusItems()
 	return func(s *session) error {
-		all, err := s.account.Mailboxes(s.ctx)
+		box, info, err := s.account.Open(s.ctx, name)
 		if err != nil {
 			return err
 		}
-		stored := withInbox(name)
-		i := slices.IndexFunc(all, func(b mail.Info) bool { return b.Name == stored && b.UIDValidity != 0 })
-		if i < 0 {
-			return mail.ErrNoMailbox
-		}
-		views, err := s.account.Status(s.ctx, all[i:i+1])
-		if err == nil {
-			info := all[i]
-			info.Name = name // Clients look for the name as they wrote it.
-			s.tellStatus(info, views[0], items)
-		}
-		return err
+		defer box.Close()
+		info.Name = name // Clients look for the name as they wrote it.
+		s.tellStatus(info, box.View(), items)
+		return nil
 	}
-}
-
-// withInbox returns a name or a pattern in which INBOX, if it is the first level, is in upper case.
-func withInbox(name string) string {
-	if first, _, _ := strings.Cut(name, mail.Separator); strings.EqualFold(first, mail.Inbox) {
-		return mail.Inbox + name[len(first):]
-	}
-	return name
 }
 
 func (s *session) tellStatus(info mail.Info, v *mail.View, items []string) {

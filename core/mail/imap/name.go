@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// utf7 is the base64 of modified UTF-7, the encoding of the names of mailboxes in IMAP4rev1 (RFC 3501 §5.1.3).
+// utf7 is the base64 of modified UTF-7, the encoding of mailbox names in IMAP4rev1 (RFC 3501 §5.1.3).
 var utf7 = base64.NewEncoding("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+,").
 	WithPadding(base64.NoPadding)
 

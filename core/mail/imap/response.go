@@ -2,60 +2,11 @@ package imap
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 
 	"granary/core/mail"
 	"granary/core/mail/mime"
 )
-
-// content is what is in memory of a message.
-type content struct {
-	index   int // in the selection
-	summary *mail.Summary
-	ahead   extent
-	bytes   []byte // those of ahead; nil if they were not read
-	err     error  // why the message cannot be read
-}
-
-// contents returns the messages with some indexes, with their summaries. Cost: one round trip at most.
-func (s *session) contents(indexes []int) ([]content, error) {
-	blobs := make([]mail.BlobID, len(indexes))
-	for k, i := range indexes {
-		blobs[k] = s.box.messages[i].Blob
-	}
-	summaries, err := s.account.Summaries(s.ctx, blobs)
-	if err != nil {
-		return nil, err
-	}
-	list := make([]content, len(indexes))
-	for k, i := range indexes {
-		if list[k] = (content{index: i, summary: summaries[k]}); summaries[k] == nil {
-			list[k].err = errExpunged
-		}
-	}
-	return list, nil
-}
-
-// held returns a range of the message if it is in memory.
-func (c *content) held(e extent) ([]byte, bool) {
-	switch {
-	case e.n == 0:
-		return nil, true
-	case e.end() <= int64(len(c.summary.Header)):
-		return c.summary.Header[e.offset:e.end()], true
-	case e.offset >= c.ahead.offset && e.end() <= c.ahead.offset+int64(len(c.bytes)):
-		return c.bytes[e.offset-c.ahead.offset:][:e.n], true
-	}
-	return nil, false
-}
-
-// load reads a range of a message into memory.
-func (s *session) load(ctx context.Context, summary *mail.Summary, e extent) ([]byte, error) {
-	b := bytes.NewBuffer(make([]byte, 0, e.n))
-	err := s.account.Read(ctx, summary, e.offset, e.n, b)
-	return b.Bytes(), err
-}
 
 // response writes the FETCH response for one message. It writes nothing if it gets no item.
 type response struct {
@@ -134,7 +85,7 @@ func (r *response) section(it item, c *content) (err error) {
 		return r.streamSection(it.name, c.summary, source)
 	case !held:
 		defer r.release()
-		if err := r.reserve(source.n); err != nil {
+		if err := r.reserve(2 * source.n); err != nil { // with what is made of it
 			return err
 		}
 		if data, err = r.load(r.ctx, c.summary, source); err != nil {

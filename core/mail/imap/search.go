@@ -169,14 +169,14 @@ func (c *search) decide(s *session, indexes []int) (found []int, err error) {
 	}
 	reading, stop := s.env.WithCancel(s.ctx) // One failure is enough: others would each wait as long.
 	defer stop()
-	err = rt.Each(reading, s.env, "imap search", searchTasks, len(open), func(ctx context.Context, i int) error {
-		var err error
+	read := func(ctx context.Context, i int) (err error) {
 		if verdicts[open[i]], err = c.read(ctx, s, &list[open[i]]); err == nil || ctx.Err() != nil {
 			return nil
 		}
 		stop()
 		return err
-	})
+	}
+	err = rt.Each(reading, s.env, "imap search", searchTasks, len(open), read)
 	for k, v := range verdicts {
 		if v == surely {
 			found = append(found, indexes[k])
@@ -191,10 +191,11 @@ func (c *search) read(ctx context.Context, s *session, m *content) (verdict, err
 	if err := ctx.Err(); err != nil {
 		return never, err
 	}
-	if err := s.searches.Acquire(ctx, size); err != nil {
+	memory := 3 * size // as it is, decoded, and folded
+	if err := s.searches.Acquire(ctx, memory); err != nil {
 		return never, err
 	}
-	defer s.searches.Release(size)
+	defer s.searches.Release(memory)
 	text, err := s.load(ctx, m.summary, extent{0, size})
 	switch {
 	case errors.Is(err, mail.ErrNoMessage):
@@ -202,8 +203,8 @@ func (c *search) read(ctx context.Context, s *session, m *content) (verdict, err
 	case err != nil:
 		return never, err
 	}
-	whole := candidate{box: s.box, index: m.index, hasHeader: true, header: text, text: text, root: m.summary.Root}
-	return c.key(&whole), nil
+	return c.key(&candidate{box: s.box, index: m.index, hasHeader: true, header: text,
+		text: text, root: m.summary.Root}), nil
 }
 
 // number returns the number by which the client of a command knows a message.

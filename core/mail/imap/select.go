@@ -28,10 +28,6 @@ func parseSelect(readOnly bool) func(*parser) action {
 			return option == "QRESYNC" || option == "CONDSTORE"
 		})
 		return func(s *session) error {
-			if s.box != nil {
-				s.unselect()
-				s.out.line("* OK [CLOSED] The previous mailbox is closed.")
-			}
 			s.enable(enable)
 			return s.open(name, readOnly, since)
 		}
@@ -61,7 +57,7 @@ func (p *parser) resync() (r resync) {
 // unseenScan is how far SELECT looks for the first message without \Seen, which it need not tell.
 const unseenScan = 1000
 
-// open selects a mailbox. Its cost does not depend on the number of messages, unless the client resynchronizes.
+// open selects a mailbox. It walks the messages only if the client resynchronizes.
 func (s *session) open(name string, readOnly bool, since resync) error {
 	box, info, err := s.account.Open(s.ctx, name)
 	if err != nil {

@@ -197,7 +197,8 @@ func (s *session) update(v *mail.View, keepNumbers bool, handled func(change) bo
 		s.out.line("* %d EXISTS", len(b.messages))
 	}
 	for _, c := range d.changed {
-		if (handled == nil || !handled(c)) && (s.enabled.has(condStore) || c.old != b.messages[c.index].Flags) {
+		visible := s.enabled.has(condStore) || c.old != b.messages[c.index].Flags
+		if (handled == nil || !handled(c)) && visible {
 			s.tellFlags(c.index, true)
 		}
 	}
@@ -246,7 +247,9 @@ func (s *session) tellFlags(i int, flags bool) {
 }
 
 // tellModSeq tells a client with QRESYNC from where it can resynchronize: in the tagged response, if that has
-// room. After an expunge no FETCH tells it so. While one is withheld, a FETCH may tell too much (RFC 7162 §3.2).
+// room. After an expunge no FETCH tells it so. While one is withheld, a FETCH may tell too much.
+//
+// Source: RFC 7162 §3.2.
 func (s *session) tellModSeq(answer *status) {
 	b := s.box
 	if s.enabled.has(qresync) && (b.vanished || b.withheld) {

@@ -33,9 +33,10 @@ type session struct {
 	compressed bool
 	box        *selection // nil if no mailbox is selected
 
-	command  *command // the one that runs
-	reserved int64    // bytes of Server.transfers
-	mistakes int      // BAD commands in a row
+	command  *command  // the one that runs
+	ahead    []content // read for the commands after it
+	reserved int64     // bytes of Server.transfers
+	mistakes int       // BAD commands in a row
 }
 
 func newSession(ctx context.Context, server *Server, conn Conn) *session {
@@ -67,6 +68,9 @@ func (s *session) serve() error {
 		err = s.step()
 		s.command = nil
 		s.release()
+		if len(s.ahead) == 0 || s.in.Buffered() == 0 {
+			s.ahead = nil
+		}
 	}
 	return err
 }
@@ -84,6 +88,10 @@ func (s *session) step() error {
 		return err
 	}
 	c := parse(r, s.state(), s.enabled)
+	if c.traits&selects != 0 && s.box != nil && (c.wrong == nil || c.wrong.kind == "NO") {
+		s.unselect()
+		s.out.line("* OK [CLOSED] The previous mailbox is closed.")
+	}
 	switch s.command = c; {
 	case c.wrong != nil:
 		return s.finish(c.wrong)

@@ -50,6 +50,14 @@ func (p *parser) set(uid bool) set {
 	return s
 }
 
+// single reports whether the set is one number, or * alone.
+func (s *set) single() bool {
+	if s.star {
+		return len(s.fixed) == 0 && s.high == 0
+	}
+	return len(s.fixed) == 1 && s.fixed[0].First == s.fixed[0].Last
+}
+
 // starRange returns the numbers of the ranges with *, which stands for last.
 func (s *set) starRange(last mail.UID) mail.Range {
 	return mail.Range{First: min(s.low, last), Last: max(s.high, last)}

@@ -57,12 +57,14 @@ func (c *store) run(s *session) error {
 		if ch.old != from {
 			from, to = ch.old, ch.old.Apply(c.op, c.flags)
 		}
-		// The client is not told what it can work out. It cannot if another one changed the flags too.
-		expected := c.silent && m.Flags == to && uids.Has(m.UID)
-		if expected && s.enabled.has(condStore) {
-			s.tellFlags(ch.index, false)
+		if !c.silent || !uids.Has(m.UID) {
+			return false
 		}
-		return expected
+		// The client is not told what it can work out. It cannot if another one changed the flags too.
+		if m.Flags != to || s.enabled.has(condStore) {
+			s.tellFlags(ch.index, m.Flags != to)
+		}
+		return true
 	})
 	return nil
 }

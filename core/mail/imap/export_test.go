@@ -1,0 +1,4 @@
+package imap
+
+// Samples has every command, for the tests outside the package.
+var Samples = samples

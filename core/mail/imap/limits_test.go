@@ -1,0 +1,199 @@
+package imap_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/mail/imap"
+	"granary/core/outbound"
+	"granary/sim/world"
+)
+
+// wantEnd fails the test unless the last line of some responses begins with a text.
+func wantEnd(t *testing.T, responses, want string) {
+	t.Helper()
+	text := strings.TrimSuffix(responses, "\r\n")
+	if last := text[strings.LastIndex(text, "\n")+1:]; !strings.HasPrefix(last, want) {
+		t.Errorf("the last line is %.200q, want %q", last, want)
+	}
+}
+
+func literal(text string) string { return fmt.Sprintf("{%d+}\r\n%s", len(text), text) }
+
+// The time is the simulator's. Each command runs at a server that has read nothing of the messages yet.
+func TestRoundTripsDoNotGrowWithMessages(t *testing.T) {
+	c := newCluster(t)
+	c.do(t, func(ctx context.Context) {
+		a, messages, fetches := c.login(ctx, 0), "", ""
+		for i := range 64 {
+			messages += " " + literal(fmt.Sprintf("Subject: s%d\r\n\r\nbody %d.\r\n", i+1, i+1))
+			fetches += fmt.Sprintf("UID FETCH %d BODY.PEEK[TEXT]\r\nt ", i+1)
+		}
+		a.ask("APPEND INBOX" + messages)
+		a.ask("SELECT INBOX")
+		for range 4 {
+			a.ask("COPY 1:* INBOX")
+		}
+		for _, step := range []struct {
+			command, want string
+			most          int
+		}{
+			{"UID FETCH 1:* (FLAGS INTERNALDATE RFC822.SIZE)", "* 1024 FETCH", 0},
+			{"UID SEARCH RETURN (COUNT) UNSEEN", "COUNT 1024", 0},
+			{"UIDBATCHES 500", `(TAG "t") 1024:525,524:25,24:1` + "\r\n", 0},
+			{"UIDBATCHES 512 2:3", `(TAG "t") 512:1` + "\r\n", 0},
+			{"FETCH 1:64 (ENVELOPE BODYSTRUCTURE BODY.PEEK[HEADER] PREVIEW)", `"s64"`, 1},
+			{"SEARCH RETURN (COUNT) SUBJECT s64", "COUNT 16", 1},
+			{"FETCH 1:64 BODY.PEEK[]", "body 64.", 3},
+			{fetches + "CAPABILITY", "(UID 64 BODY[TEXT] {10}\r\nbody 64.", 3},
+			{`SEARCH 1:64 BODY "body 64."`, "SEARCH 64\r\n", 5},
+			{`STORE 1:* +FLAGS \Flagged`, `* 1024 FETCH (FLAGS (\Flagged))`, 2}, // and a first key
+			{"NOOP", "", 1},
+			{"STATUS INBOX (MESSAGES)", "MESSAGES 1024", 1},
+			{`LIST "" * RETURN (STATUS (MESSAGES))`, "MESSAGES 1024", 3},
+		} {
+			c.servers[1] = imap.New(c.Env, c.RunMail(c.Env, c.MailConfig(c.Env, 1, c.Key)), imap.Options{})
+			b := c.login(ctx, 1)
+			b.ask("SELECT INBOX")
+			began := c.Env.Now()
+			got := b.ask(step.command)
+			trips := int((c.Env.Now() - began + roundTrip/2) / roundTrip)
+			if wantEnd(t, got, "t OK"); trips > step.most || !strings.Contains(got, step.want) {
+				t.Errorf("%.70q took %d round trips, want %d and %q: %.100q", step.command, trips, step.most,
+					step.want, got)
+			}
+			b.hangUp()
+		}
+	})
+}
+
+// faulty is an S3 endpoint that fails after some requests.
+type faulty struct {
+	outbound.Client
+	left int
+}
+
+func (f *faulty) Do(r *http.Request) (*http.Response, error) {
+	if f.left--; f.left >= 0 {
+		return f.Client.Do(r)
+	}
+	if r.Body != nil {
+		r.Body.Close()
+	}
+	return nil, errors.New("down")
+}
+
+// A message that is too large to be read ahead, with a header that is too large for its summary.
+func TestLargeMessage(t *testing.T) {
+	c := newCluster(t)
+	config := c.MailConfig(c.Env, 0, c.Key)
+	s3 := &faulty{Client: config.S3.HTTP, left: 1000}
+	config.S3.HTTP = s3
+	c.servers[0] = imap.New(c.Env, c.RunMail(c.Env, config), imap.Options{})
+	var body strings.Builder
+	for i := 0; body.Len() < 2200_000; i++ {
+		fmt.Fprintf(&body, "line %d\r\n", i)
+	}
+	message := strings.Repeat("Received: by somebody\r\n", 2000) + "Subject: last\r\n\r\n" + body.String()
+	c.do(t, func(ctx context.Context) {
+		a := c.login(ctx, 0)
+		wantEnd(t, a.ask("APPEND INBOX "+literal(message)), "t OK")
+		a.ask("SELECT INBOX")
+		for _, step := range [][2]string{
+			{"FETCH 1 BODY.PEEK[]", fmt.Sprintf("{%d}\r\n%s)\r\n", len(message), message)},
+			{"FETCH 1 BINARY.PEEK[1]<9.1400000>", "{1400000}\r\n" + body.String()[9:][:1400000] + ")\r\n"},
+			{"FETCH 1 BODY.PEEK[TEXT]<1000000.20>", "{20}\r\n" + body.String()[1000000:][:20] + ")\r\n"},
+			{"FETCH 1 ENVELOPE", `(NIL "last" `},
+			{"SEARCH SUBJECT last", "SEARCH 1\r\n"},
+		} {
+			if got := a.ask(step[0]); !strings.Contains(got, step[1]) {
+				t.Errorf("%s: got %.100q, want %.100q", step[0], got, step[1])
+			}
+		}
+		if a.largestWrite > 32<<10 {
+			t.Errorf("%d bytes were buffered", a.largestWrite)
+		}
+
+		// Before a literal begins, a failure is an answer. Within one, the client must not see an end.
+		s3.left = 0
+		for _, command := range []string{"FETCH 1 BODY.PEEK[]", "SEARCH BODY x", "APPEND INBOX {1+}\r\nx"} {
+			wantEnd(t, a.ask(command), "t NO [UNAVAILABLE]")
+		}
+		s3.left = 1
+		if got := a.ask("FETCH 1 BODY.PEEK[]"); !a.ended || !strings.Contains(got, "line 9") ||
+			!strings.HasPrefix(message, got[strings.Index(got, "\n")+1:]) {
+			t.Errorf("ended: %v, after %q", a.ended, got[max(0, len(got)-100):])
+		}
+	})
+}
+
+func TestLimits(t *testing.T) {
+	c := newCluster(t)
+	c.do(t, func(ctx context.Context) {
+		a := c.login(ctx, 0)
+		a.ask("SELECT INBOX")
+		wantEnd(t, a.ask("SEARCH "+strings.Repeat("(", 500_000)), "t NO [LIMIT]")
+		wantEnd(t, a.ask("SEARCH "+strings.Repeat("NOT ", 1000)+"ALL"), "t OK")
+		wantEnd(t, a.ask(`LIST "" `+strings.Repeat("*a", 3000)), "t NO [LIMIT]")
+
+		// A literal that is refused, but sent anyway, is not taken for commands.
+		commands := strings.Repeat("u LOGOUT\r\n", 110_000)
+		got := a.ask("SEARCH TEXT " + literal(commands) + " TEXT " + literal("u\r\n"))
+		if !strings.HasPrefix(got, "t NO [LIMIT]") || strings.Count(got, "\n") != 1 {
+			t.Errorf("got %.200q", got)
+		}
+		wantEnd(t, a.ask("SEARCH TEXT "+strings.Repeat("a", 1<<20)), "* BYE")
+		wantEnd(t, c.connect(ctx, 0, true).ask("ID "+strings.Repeat("a", 8<<10)), "* BYE")
+
+		b := c.connect(ctx, 0, true)
+		b.send(strings.Repeat("GET / HTTP/1.1\r\n", 20))
+		wantEnd(t, b.received(), "* BYE")
+
+		var last *client
+		for range 50 {
+			last = c.login(ctx, 0)
+		}
+		login := fmt.Sprintf("LOGIN %s %q", world.MailAddress, world.MailPassword)
+		wantEnd(t, c.connect(ctx, 0, true).ask(login), "* BYE [LIMIT]")
+		last.hangUp()
+		wantEnd(t, c.connect(ctx, 0, true).ask(login), "t OK")
+	})
+}
+
+// One user cannot take all memory for messages, nor keep any by sending or reading nothing.
+func TestSlowClients(t *testing.T) {
+	c := newCluster(t)
+	c.do(t, func(ctx context.Context) {
+		const big, small = "APPEND INBOX {52000000}", "APPEND INBOX {100000}"
+		var hogs []*client
+		for range 3 {
+			hogs = append(hogs, c.login(ctx, 0))
+			wantEnd(t, hogs[len(hogs)-1].ask(big), "+")
+		}
+		a := c.login(ctx, 0)
+		wantEnd(t, a.ask(big), "t NO [UNAVAILABLE]")
+		wantEnd(t, a.ask("APPEND INBOX "+literal("small ones always fit")), "t OK")
+		if _, err := c.Stores[0].AddUser(ctx, "bob@example.org", "password of bob", 0); err != nil {
+			t.Error(err)
+		}
+		bob := c.connect(ctx, 0, true)
+		bob.ask(`LOGIN bob@example.org "password of bob"`)
+		wantEnd(t, bob.ask(small), "+")
+		hogs[0].hangUp()
+		hogs[1].hangUp()
+		wantEnd(t, a.ask(big), "+")
+
+		deaf := c.login(ctx, 0)
+		deaf.stalled = true
+		deaf.ask("NOOP")
+		_ = c.Env.Sleep(ctx, 10*time.Second)
+		if wantEnd(t, bob.received(), "* BYE"); !deaf.ended || a.ended {
+			t.Errorf("ended: %v who reads nothing, %v who has much to send", deaf.ended, a.ended)
+		}
+	})
+}

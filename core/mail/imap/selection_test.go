@@ -1,0 +1,89 @@
+package imap
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+	"pgregory.net/rapid"
+
+	"granary/core/mail"
+)
+
+func drawMessages(t *rapid.T, label string, last mail.UID) (list []mail.Message) {
+	for uid := mail.UID(1); uid <= last; uid++ {
+		if modSeq := rapid.Uint64Range(0, 2).Draw(t, label); modSeq > 0 {
+			list = append(list, mail.Message{UID: uid, ModSeq: modSeq})
+		}
+	}
+	return list
+}
+
+// The one pass of compare gives what a look-up of each message gives. Above all, a message that appears below
+// the UIDNEXT that a client was told is not shown.
+func TestCompareAgreesWithLookUps(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		b := &selection{messages: drawMessages(t, "known", 5), uidNext: 6}
+		v := &mail.View{Messages: drawMessages(t, "view", 8)}
+		keepNumbers := rapid.Bool().Draw(t, "keepNumbers")
+		var want difference
+		for i, old := range b.messages {
+			switch at, found := v.Find(old.UID); {
+			case found:
+				if v.Messages[at].ModSeq != old.ModSeq {
+					want.changed = append(want.changed, change{index: len(want.messages)})
+				}
+				want.messages = append(want.messages, v.Messages[at])
+			case keepNumbers:
+				want.messages, want.withheld = append(want.messages, old), true
+			default:
+				want.expunged = append(want.expunged, i)
+			}
+		}
+		for _, m := range v.Messages {
+			if m.UID >= b.uidNext {
+				want.messages, want.added = append(want.messages, m), true
+			}
+		}
+		got := b.compare(v, keepNumbers)
+		if diff := cmp.Diff(want, got, cmp.AllowUnexported(difference{}, change{}), cmpopts.EquateEmpty(),
+			cmpopts.EquateComparable(mail.Message{})); diff != "" {
+			t.Fatalf("-want +got:\n%s", diff)
+		}
+		same := len(v.Messages) > 0 && slices.Equal(got.messages, v.Messages)
+		if same && &got.messages[0] != &v.Messages[0] {
+			t.Fatal("the messages were copied, though they are those of the view")
+		}
+	})
+}
+
+func TestPatternsAgreeWithRegularExpressions(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		pattern := rapid.StringMatching(`[ab/*%]{0,5}`).Draw(t, "pattern")
+		re := regexp.MustCompile("^" + strings.NewReplacer("*", ".*", "%", "[^/]*").Replace(pattern) + "$")
+		for _, name := range rapid.SliceOfN(rapid.StringMatching(`[ab/]{0,5}`), 20, 20).Draw(t, "names") {
+			if got := matches(pattern, name); got != re.MatchString(name) {
+				t.Fatalf("matches(%q, %q) = %v", pattern, name, got)
+			}
+		}
+	})
+}
+
+func TestNamesInUTF7(t *testing.T) {
+	// The first is the example of RFC 3501; the second needs a pair of surrogates.
+	for _, c := range [][2]string{
+		{"~peter/mail/台北/日本語", "~peter/mail/&U,BTFw-/&ZeVnLIqe-"}, {"&📬", "&-&2D3c7A-"},
+	} {
+		if name, ok := decodeName(c[1]); !ok || name != c[0] || encodeName(c[0]) != c[1] {
+			t.Errorf("%q is encoded as %q, and %q decoded as %q", c[0], encodeName(c[0]), c[1], name)
+		}
+	}
+	for _, text := range []string{"&", "&Jjo!", "&U,BTFw-&ZeVnLIqe-", "&AGE-", "&2D0-", "ä"} {
+		if name, ok := decodeName(text); ok {
+			t.Errorf("%q was accepted, as %q", text, name)
+		}
+	}
+}
