@@ -37,6 +37,7 @@ type mailCmd struct {
 	Import   mailImportCmd   `cmd:"" help:"Copy a user's mail from another IMAP server."`
 	Restore  mailRestoreCmd  `cmd:"" help:"Bring back a user's deleted mail."`
 	Check    mailCheckCmd    `cmd:"" help:"Read all mail of a user, and report damage."`
+	Resync   mailResyncCmd   `cmd:"" help:"Make a user's clients fetch all mail again."`
 	Serve    mailServeCmd    `cmd:"" help:"Serve one user's mail on this machine, from a store elsewhere."`
 }
 
@@ -196,6 +197,18 @@ func (c mailCheckCmd) Run(a *app) error {
 			err = errors.New("some mail is missing or damaged: see granary block lost")
 		}
 		return err
+	})
+}
+
+type mailResyncCmd struct{ mailLogin }
+
+// Run gives all mailboxes of a user a new UIDVALIDITY.
+func (c mailResyncCmd) Run(a *app) error {
+	return c.with(a, func(_ *mail.Store, account *mail.Account) error {
+		if err := account.Invalidate(a.ctx); err != nil {
+			return err
+		}
+		return a.print(struct{}{}, func() { a.printf("The clients of %s will fetch all again.\n", c.Address) })
 	})
 }
 

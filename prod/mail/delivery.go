@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 	"unicode"
 
 	"github.com/emersion/go-smtp"
@@ -24,6 +25,7 @@ const (
 type envelope struct {
 	from string
 	to   []recipient
+	via  string // how it came, in the words of the field Received
 }
 
 // recipient is an address as the client gave it, and its user.
@@ -36,6 +38,7 @@ type recipient struct {
 // BDAT command is still being read.
 type delivery struct {
 	server *Server
+	via    string
 	mu     sync.Mutex
 	open   envelope
 }
@@ -52,7 +55,7 @@ func checkAddress(address string) error {
 func (d *delivery) Mail(from string, _ *smtp.MailOptions) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.open.from = from
+	d.open.from, d.open.via = from, d.via
 	return checkAddress(from)
 }
 
@@ -92,11 +95,12 @@ func (d *delivery) envelope() envelope {
 }
 
 // deliver adds a message to the INBOX of each recipient, and tells each answer. Each copy begins with the
-// fields Return-Path (RFC 5321 §4.4) and Delivered-To (RFC 9228).
+// fields Return-Path, Delivered-To (RFC 9228) and Received (RFC 5321 §4.4).
 func (s *Server) deliver(ctx context.Context, e envelope, message []byte, tell func(i int, err error)) error {
 	tasks := max(1, min(copiesMax, copiesBytes/(1+len(message))))
+	received := "Received: " + e.via + ";\r\n\t" + s.Env.Wall().Format(time.RFC1123Z) + "\r\n"
 	return rt.Each(ctx, s.Env, "deliver", tasks, len(e.to), func(ctx context.Context, i int) error {
-		trace := "Return-Path: <" + e.from + ">\r\nDelivered-To: " + e.to[i].address + "\r\n"
+		trace := "Return-Path: <" + e.from + ">\r\nDelivered-To: " + e.to[i].address + "\r\n" + received
 		tell(i, s.counted(e.to[i].user.Deliver(ctx, slices.Concat([]byte(trace), message))))
 		return nil
 	})

@@ -24,10 +24,22 @@ func (s *Server) newLMTP() *smtp.Server {
 			s.Env.Warn("an LMTP client is refused: see mail.lmtp_from", "from", from)
 			return nil, refusal(421, 7, 1, "%v may not deliver here: see mail.lmtp_from", from)
 		}
-		return &lmtpSession{delivery: delivery{server: s}, conn: c.Conn()}, nil
+		via := "from " + addressLiteral(from) + " by " + s.Host + " with LMTP"
+		return &lmtpSession{delivery: delivery{server: s, via: via}, conn: c.Conn()}, nil
 	})
 	server.LMTP, server.MaxLineLength = true, int(s.Store.MessageMax())
 	return server
+}
+
+// addressLiteral returns the address of a client as SMTP writes it (RFC 5321 §4.1.3).
+func addressLiteral(a netip.Addr) string {
+	switch {
+	case a.Is4():
+		return "[" + a.String() + "]"
+	case a.Is6():
+		return "[IPv6:" + a.String() + "]"
+	}
+	return "localhost"
 }
 
 // lmtpSession implements smtp.LMTPSession. New connections do not evict it during a transaction.

@@ -59,6 +59,10 @@ func OpenSource(ctx context.Context, u *url.URL, user, password string) (*Source
 		s.Close()
 		return nil, fmt.Errorf("log in at %s as %s: %w", u.Host, user, err)
 	}
+	// The client writes names as IMAP4rev2 does once the server offers that, although it was not enabled.
+	if caps := c.Caps(); caps.Has(imap.CapIMAP4rev1) {
+		delete(caps, imap.CapIMAP4rev2)
+	}
 	return s, nil
 }
 

@@ -25,8 +25,9 @@ const lineMax = 64 << 10
 // newSubmission returns the server of message submission (RFC 6409).
 func (s *Server) newSubmission() *smtp.Server {
 	server := s.newSMTP(func(c *smtp.Conn) (smtp.Session, error) {
-		return &submission{local: delivery{server: s}, relay: relaying{Relay: s.Relay, host: s.Host},
-			server: s, conn: c.Conn()}, nil
+		via := "by " + s.Host + " with ESMTPA" // where a user is concerns no recipient
+		return &submission{server: s, conn: c.Conn(), local: delivery{server: s, via: via},
+			relay: relaying{Relay: s.Relay, host: s.Host}}, nil
 	})
 	server.TLSConfig, server.MaxLineLength = s.TLS, lineMax
 	server.AllowInsecureAuth = true // the session knows whether its client is on this machine

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs the commands of docs/installing.md, and looks whether they did what the page says. Each machine of the page is a
 # systemd in namespaces of its own, over a copy of this system's files that is never written back. Needs root, Chromium,
-# and what make check-package puts into bin.
+# and what make check-package puts into bin. With Postfix and swaks it also runs commands of docs/mail.md; ONLY=mail runs
+# nothing else.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 cgroups=/sys/fs/cgroup
@@ -72,10 +73,10 @@ on() {
 			cd; sudo() { env "$@"; }'$'\n'"$2"
 }
 
-# block SECTION N prints the Nth block of commands in a section of the page.
+# block SECTION N [PAGE] prints the Nth block of commands in a section of a page.
 block() {
 	awk -v section="## $1" -v n="$2" '/^## / { here = $0 == section } /^```$/ { on = 0 }
-		here && on && i == n; /^```sh$/ { on = 1; i += here }' docs/installing.md | grep .
+		here && on && i == n; /^```sh$/ { on = 1; i += here }' "docs/${3:-installing}.md" | grep .
 }
 
 # browse NAME SECTION COMMANDS SECONDS opens the last link that was printed in Chromium, in a machine's network, and
@@ -87,6 +88,44 @@ browse() {
 	echo "== $2: $commands commands took $typed s; a bucket with a file was in the browser after $SECONDS s"
 	((commands <= $3 && SECONDS < $4)) || { echo "want at most $3 commands, and less than $4 s"; exit 1; }
 }
+
+# mail runs the commands of docs/mail.md, with a certificate of its own in place of Let's Encrypt's.
+mail() {
+	boot post 10.9.0.8
+	local tools='
+		await() { for _ in {1..60}; do ! "$@" || return 0; sleep 1; done; false; }
+		logged() { journalctl --no-pager | grep "$1"; }
+		has() { curl -sS --cacert /etc/cert -u alice@example.org:secret "imaps://mail.example.org/INBOX?SUBJECT%20$1" |
+			grep "SEARCH [0-9]"; }
+		from_outside() { swaks --silent 2 --server 10.9.0.8 --from bob@example.net --to "$1" --h-Subject "$2"; }
+	'
+	on post '
+		echo "10.9.0.8 mail.example.org" >>/etc/hosts
+		openssl req -x509 -newkey ed25519 -nodes -subj /CN=mail.example.org -out /etc/cert -keyout /etc/key 2>/dev/null
+		chmod 644 /etc/cert'
+	on post "$(block 'A mailbox in five minutes' 1 mail | sed '/^\[web/,/^email/d
+		/^sudo apt/a chown granary /etc/key
+		s|^tls_cert.*|tls_cert = "/etc/cert"\ntls_key = "/etc/key"|')"
+	on post "$(block 'A mailbox in five minutes' 2 mail)" <<<secret
+	on post "$(block 'Postfix in front' 1 mail | sed '/^sudo apt/d')"
+	on post "$tools"'
+		from_outside alice@example.org first; await has first
+		{ from_outside nobody@example.org none || true; } | grep " 550 "
+		swaks --silent 2 --tls-on-connect --server mail.example.org:465 --auth --auth-user alice@example.org \
+			--auth-password secret --from alice@example.org --to alice@example.org,root@localhost --h-Subject sent
+		await has sent; await grep "^Subject: sent" /var/mail/root
+		systemctl stop granary
+		granary server --data /tmp/alone --set mail.lmtp_listen=127.0.0.1:2424 &>/dev/null & # in no cluster
+		await granary status --data /tmp/alone >/dev/null
+		from_outside alice@example.org later; await logged "status=deferred.* 451 "
+		kill $!; wait; systemctl start granary; postqueue -f; await has later'
+	on post "$(block 'Postfix in front' 2 mail)"
+	on post "$tools"'from_outside alice@example.org socket; await has socket; logged "/run/granary/lmtp.*status=sent"'
+}
+
+echo "== Mail"
+if hash postfix swaks; then mail; else echo "not checked: this needs Postfix and swaks"; fi
+[ "${ONLY:-}" != mail ] || exit 0
 
 echo "== One machine"
 boot home 10.9.0.9

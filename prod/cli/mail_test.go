@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/emersion/go-imap/v2"
+	"github.com/emersion/go-imap/v2/imapclient"
+	"github.com/emersion/go-smtp"
+)
+
+// TestMail takes a user through all commands, at a --dev store.
+func TestMail(t *testing.T) {
+	const alice = "alice@example.org"
+	dir := t.TempDir()
+	server := run(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
+	demo := server.await(`(?s)demo@localhost, password (\w+)\s+imap://(\S+), lmtp://(\S+),.*Ctrl-C`)
+	// want runs a command with a line of input, and returns the match in what it prints.
+	want := func(code int, in, command, pattern string) []string {
+		t.Helper()
+		got, text := runWith(t, dir, in+"\n", strings.Fields(command)...).exit()
+		found := regexp.MustCompile("(?s)" + pattern).FindStringSubmatch(text)
+		if got != code || found == nil {
+			t.Fatalf("%s: exit %d, want %d and %q:\n%s", command, got, code, pattern, text)
+		}
+		return found
+	}
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	inbox := func(addr, password string) (*imapclient.Client, uint32) {
+		t.Helper()
+		c, err := imapclient.DialInsecure(addr, nil)
+		check(err)
+		t.Cleanup(func() { c.Close() })
+		check(c.Login(alice, password).Wait())
+		box, err := c.Select("INBOX", nil).Wait()
+		check(err)
+		return c, box.NumMessages
+	}
+	want(0, "", "status", "mail +imap://"+demo[2])
+	want(0, "", "mail settings mbsync", "User demo@localhost\nPass "+demo[1])
+	want(0, "", "mail settings mutt "+alice, "set folder = 'imap://"+demo[2])
+
+	recovery := want(0, "first", "mail user add "+alice+" --quota 1G", `\n  (\S+)\n`)[1]
+	want(0, "", "mail user alias "+alice+" info@example.org", "goes to")
+	want(ExitFailed, "", "mail user alias demo@localhost info@example.org --remove", "no alias of")
+	want(0, "", "mail user quota "+alice+" 2G", "2.0 GB")
+	phone := want(0, recovery, "mail user passwd "+alice+" --device phone", `\n  (\S+)\n`)[1]
+	bucket := want(0, "", "mail user list", alice+` +info@example.org +2.0 GB +main,phone,recovery +(\S+)`)[1]
+
+	conn, err := net.Dial("tcp", demo[3])
+	check(err)
+	defer conn.Close()
+	check(smtp.NewClientLMTP(conn).SendMail("", []string{"info@example.org"}, strings.NewReader("\r\nhi\r\n")))
+	want(0, phone, "mail import demo@localhost --from imap://alice%40example.org@"+demo[2],
+		`INBOX +INBOX +1 +0 +1 .*All messages`)
+	c, _ := inbox(demo[2], phone)
+	check(c.Store(imap.SeqSetNum(1), &imap.StoreFlags{Flags: []imap.Flag{imap.FlagDeleted}}, nil).Close())
+	check(c.Expunge().Close())
+	want(0, phone, "mail restore "+alice+" --since 1h", "Restored 1 message")
+
+	check(os.WriteFile(filepath.Join(dir, "new"), []byte("second\n"), 0o600))
+	want(0, "first", "mail user rekey "+alice+" --new-password-file new", "recovery key")
+	want(ExitFailed, phone, "mail check "+alice, "wrong address or password")
+	want(0, "", "mail check "+alice+" --password-file new", "Read 1 message: 0 faults")
+
+	key := want(0, "", "key create home", `key id   (\S+)\nsecret   (\S+)`)
+	t.Setenv("AWS_ACCESS_KEY_ID", key[1])
+	t.Setenv("AWS_SECRET_ACCESS_KEY", key[2])
+	at := server.await(`(?s)endpoint +(\S+).*k2v +(\S+)`)
+	serve := "mail serve --listen 127.0.0.1:0 --bucket " + bucket + " --endpoint " + at[1] + " --k2v-endpoint " +
+		at[2]
+	want(ExitFailed, "", serve, "lacks the read permission")
+	want(0, "", "bucket allow "+bucket+" --key home --read --write", "")
+	home := run(t, dir, strings.Fields(serve)...)
+	if _, n := inbox(home.await(`imap://(\S+)\.`)[1], "second"); n != 1 {
+		t.Errorf("%d messages at home", n)
+	}
+	home.signal(syscall.SIGINT)
+	if code, text := home.exit(); code != 0 {
+		t.Errorf("mail serve: exit %d: %s", code, text)
+	}
+
+	want(ExitUsage, "", "mail user remove "+alice, "--yes")
+	want(0, "", "mail user remove "+alice+" --yes", "Removed")
+	want(ExitFailed, "", "bucket info "+bucket, "no such bucket")
+}

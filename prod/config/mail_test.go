@@ -1,0 +1,38 @@
+package config
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestMail: settings by which passwords or deliveries would be open to the network are refused.
+func TestMail(t *testing.T) {
+	const files = " tls_cert=c tls_key=k"
+	for settings, want := range map[string]string{
+		"imap_listen=127.0.0.1:143 lmtp_listen=/run/granary/lmtp": "",
+		"imap_listen=:143 imaps_listen=:993" + files:              "",
+		"lmtp_listen=:24 lmtp_from=10.0.0.0/24":                   "",
+		"relay=smtps://a%40b@host:465 relay_password_file=f":      "",
+		"imap_listen=:143":                    "passwords need TLS",
+		"submission_listen=:587":              "passwords need TLS",
+		"imaps_listen=127.0.0.1:993":          "needs mail.tls_cert",
+		"lmtp_listen=:24" + files:             "LMTP has no login",
+		"lmtp_listen=:24 lmtp_from=0.0.0.0/0": "network of mail servers",
+		"lmtp_listen=lmtp.sock":               "want host:port",
+		"relay=host:25":                       "want smtp://host:port",
+		"relay=smtp://a:secret@host:25":       "relay_password_file",
+		"relay=smtp://a@host:25":              "need each other",
+		"tls_cert=acme host=mail.example.org": "answers the authority",
+		"keep_deleted=1m":                     "want 1h to",
+	} {
+		var flags []Setting
+		for _, pair := range strings.Fields(settings) {
+			key, value, _ := strings.Cut(pair, "=")
+			flags = append(flags, Setting{Key: "mail." + key, Value: value})
+		}
+		_, err := Load(Sources{Flags: flags})
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", settings, err, want)
+		}
+	}
+}

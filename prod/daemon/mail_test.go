@@ -1,0 +1,150 @@
+package daemon
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/emersion/go-imap/v2"
+	"github.com/emersion/go-imap/v2/imapclient"
+	"github.com/emersion/go-smtp"
+
+	"granary/core/api/admin"
+	"granary/core/rt"
+	"granary/prod/config"
+	"granary/prod/mail"
+)
+
+// withMail gives a node listeners for mail, on free ports.
+func withMail(_ int, c *config.Config) {
+	c.Mail.IMAPListen, c.Mail.LMTPListen = "127.0.0.1:0", "127.0.0.1:0"
+}
+
+// deliver gives a message to an LMTP listener.
+func deliver(network, addr, from, to, message string) error {
+	conn, err := net.Dial(network, addr)
+	if err != nil {
+		return err
+	}
+	c := smtp.NewClientLMTP(conn)
+	defer c.Close()
+	return c.SendMail(from, []string{to}, strings.NewReader(message))
+}
+
+// logIn returns an IMAP client that the end of the test closes.
+func logIn(t *testing.T, addr, user, password string) (*imapclient.Client, error) {
+	t.Helper()
+	c, err := imapclient.DialInsecure(addr, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c, c.Login(user, password).Wait()
+}
+
+// TestDevMail: the user of a --dev store comes at its first use, and stays. Mail needs no K2V listener, and
+// neither the limits of clients nor a new secret of its key stop it. The audit has logins, and no requests.
+func TestDevMail(t *testing.T) {
+	opts := options(t.TempDir())
+	c, socket := &opts.Config, filepath.Join(t.TempDir(), "lmtp")
+	c.S3.RequestRate, c.S3.ByteRate, c.S3.BucketsMax = 1, 1<<10, 1
+	c.Audit.File = filepath.Join(t.TempDir(), "audit")
+	c.Mail.IMAPSListen, c.Mail.LMTPListen = "127.0.0.1:0", socket
+	cert, key, trust := selfSigned(t)
+	c.Mail.TLSCert, c.Mail.TLSKey = cert, key
+	stale, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stale.SetUnlinkOnClose(false)
+	stale.Close()
+
+	d := start(t, opts)
+	if all, err := d.node.Buckets().All(); len(all) != 1 {
+		t.Errorf("before mail is used: %d buckets, %v", len(all), err)
+	}
+	message := "Subject: a\r\n\r\n" + strings.Repeat("text\r\n", 10_000)
+	for range 3 {
+		err := deliver("unix", socket, "", DevAddress, message)
+		if err == nil {
+			_, err = d.node.Buckets().RotateKey(t.Context(), admin.MailKey, 0)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	password := d.Dev().MailPassword()
+	d.StopNow()
+
+	d = start(t, opts)
+	client, err := imapclient.DialTLS(d.Mail().Listen[config.IMAPS],
+		&imapclient.Options{TLSConfig: &tls.Config{RootCAs: trust}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	if err := client.Login(DevAddress, password).Wait(); err != nil {
+		t.Fatal(err)
+	}
+	if box, err := client.Select("INBOX", nil).Wait(); err != nil || box.NumMessages != 3 {
+		t.Errorf("INBOX: %+v, %v", box, err)
+	}
+	if err := d.StopNow(); err != nil {
+		t.Errorf("stop with a client: %v", err)
+	}
+	lines, err := os.ReadFile(c.Audit.File)
+	if strings.Count(string(lines), "\n") != 1 || !strings.Contains(string(lines), `"key":"demo@localhost"`) {
+		t.Errorf("the audit has %s, %v", lines, err)
+	}
+}
+
+// TestMailWithoutCluster: a node that cannot serve puts clients off, and refuses nothing for good.
+func TestMailWithoutCluster(t *testing.T) {
+	opts := options(t.TempDir())
+	opts.Dev, opts.Config.Peers.Listen = false, "127.0.0.1:0"
+	withMail(0, &opts.Config)
+	listen := start(t, opts).Mail().Listen
+	var later *smtp.SMTPError
+	if err := deliver("tcp", listen[config.LMTP], "", DevAddress, "\r\n"); !errors.As(err, &later) ||
+		later.Code != 451 {
+		t.Errorf("LMTP: %v", err)
+	}
+	var refused *imap.Error
+	if _, err := logIn(t, listen[config.IMAP], DevAddress, "a"); !errors.As(err, &refused) ||
+		refused.Code != imap.ResponseCodeUnavailable {
+		t.Errorf("IMAP: %v", err)
+	}
+}
+
+// TestMailKey: nodes that create the key of mail at once all use it at once, and it cannot be deleted.
+func TestMailKey(t *testing.T) {
+	ds := trio(t)
+	err := rt.Each(t.Context(), ds[0].env, "create", len(ds), len(ds), func(ctx context.Context, i int) error {
+		if err := ds[i].mail.Prepare(ctx); err != nil {
+			return err
+		}
+		b := mail.Through(ds[i].env, ds[i].mail).S3
+		b.Name = fmt.Sprint("mail-", i)
+		return b.CreateBucket(ctx)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, _ := http.NewRequest("DELETE", "http://granary/v1/keys/"+admin.MailKey, nil)
+	answer, err := overSocket(ds[0]).Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer answer.Body.Close()
+	if text, _ := io.ReadAll(answer.Body); answer.StatusCode != http.StatusConflict {
+		t.Errorf("delete the key: %d %s", answer.StatusCode, text)
+	}
+}

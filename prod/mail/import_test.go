@@ -1,0 +1,123 @@
+package mail_test
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/emersion/go-imap/v2"
+	"github.com/emersion/go-imap/v2/imapclient"
+	"github.com/emersion/go-imap/v2/imapserver"
+	"github.com/emersion/go-imap/v2/imapserver/imapmemserver"
+	"github.com/google/go-cmp/cmp"
+
+	coremail "granary/core/mail"
+	"granary/prod/config"
+	"granary/prod/mail"
+)
+
+// oldServer runs another IMAP server, and returns its address and a client of its user.
+func oldServer(t *testing.T) (string, *imapclient.Client) {
+	users := imapmemserver.New()
+	users.AddUser(imapmemserver.NewUser("old", "secret"))
+	server := imapserver.New(&imapserver.Options{InsecureAuth: true,
+		Caps: imap.CapSet{imap.CapIMAP4rev1: {}, imap.CapListExtended: {}},
+		NewSession: func(*imapserver.Conn) (imapserver.Session, *imapserver.GreetingData, error) {
+			return users.NewSession(), nil, nil
+		}})
+	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	go server.Serve(l)
+	t.Cleanup(func() { server.Close() })
+	c := must(imapclient.DialInsecure(l.Addr().String(), nil))
+	if err := c.Login("old", "secret").Wait(); err != nil {
+		t.Fatal(err)
+	}
+	return l.Addr().String(), c
+}
+
+// contents returns the date, flags and text of the messages in a mailbox.
+func contents(c *imapclient.Client, mailbox string) (list []string) {
+	for _, m := range messagesOf(c, mailbox) {
+		slices.Sort(m.Flags)
+		list = append(list, fmt.Sprintf("%v %v %s", m.InternalDate.Format(time.RFC3339), m.Flags,
+			m.BodySection[0].Bytes))
+	}
+	return list
+}
+
+// TestImport: mailboxes arrive with dates, flags and subscriptions. A second import adds only what is new,
+// also among messages of one date and size. A message that is too big is named, and stops no other.
+func TestImport(t *testing.T) {
+	r := newRig(t, nil)
+	addr, old := oldServer(t)
+	date := time.Date(2019, 5, 1, 12, 0, 0, 0, time.FixedZone("", 2*3600))
+	add := func(mailbox, text string, flags ...imap.Flag) {
+		old.Create(mailbox, nil).Wait() // it may exist
+		w := old.Append(mailbox, int64(len(note+text)), &imap.AppendOptions{Time: date, Flags: flags})
+		io.WriteString(w, note+text)
+		w.Close()
+		must(w.Wait())
+	}
+	run := func(want ...string) {
+		t.Helper()
+		source := must(mail.OpenSource(t.Context(), must(mail.ParseSource("imap://"+addr)), "old", "secret"))
+		defer source.Close()
+		account := must(r.store.Login(t.Context(), alice, password))
+		defer account.Close()
+		var got []string
+		for _, one := range must((&mail.Import{From: source, To: account, MessageMax: messageMax}).Run(t.Context())) {
+			got = append(got, fmt.Sprint(one.Mailbox, " ", one.Messages, one.Present, one.Copied, one.Faults))
+		}
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("receipts (-want +got):\n%s", diff)
+		}
+	}
+	add("INBOX", "one", imap.FlagSeen, "work")
+	add("INBOX", "two")
+	add("INBOX", "two")
+	add("Reisen/Köln & Bonn", "one", imap.FlagFlagged)
+	add("Big", strings.Repeat("x", messageMax))
+	add("Big", "small")
+	old.Subscribe("Reisen/Köln & Bonn").Wait()
+	const tooBig = " [UID 1: longer than mail.message_max]"
+	run("Big 2 0 1"+tooBig, "INBOX 3 0 3 []", "Reisen/Köln & Bonn 1 0 1 []")
+	add("INBOX", "six")
+	add("INBOX", "two")
+	run("Big 2 1 0"+tooBig, "INBOX 5 3 2 []", "Reisen/Köln & Bonn 1 1 0 []")
+
+	here := r.imap(alice)
+	for _, mailbox := range []string{"INBOX", "Reisen/Köln & Bonn"} {
+		if diff := cmp.Diff(contents(old, mailbox), contents(here, mailbox)); diff != "" {
+			t.Errorf("%s (-there +here):\n%s", mailbox, diff)
+		}
+	}
+	subscribed := must(here.List("", "*", &imap.ListOptions{SelectSubscribed: true}).Collect())
+	for name, want := range map[string]bool{"Reisen/Köln & Bonn": true, "Big": false} {
+		if slices.ContainsFunc(subscribed, func(l *imap.ListData) bool { return l.Mailbox == name }) != want {
+			t.Errorf("%s is subscribed: want %v", name, want)
+		}
+	}
+}
+
+// TestImportFromGranary: names beyond ASCII are found at a server that offers IMAP4rev2 too, and a mailbox with
+// a special use goes to ours of that use.
+func TestImportFromGranary(t *testing.T) {
+	r := newRig(t, nil)
+	from, to := must(r.store.Login(t.Context(), bob, password)), must(r.store.Login(t.Context(), alice, password))
+	if err := from.Rename(t.Context(), "Sent", "Envoyés & co"); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := from.Append(t.Context(), "Envoyés & co", coremail.NewMessage{Bytes: []byte(note)}); err != nil {
+		t.Fatal(err)
+	}
+	at := must(mail.ParseSource("imap://" + r.listen(config.IMAP, near, 16)))
+	im := mail.Import{From: must(mail.OpenSource(t.Context(), at, bob, password)), To: to, MessageMax: messageMax}
+	defer im.From.Close()
+	if receipts := must(im.Run(t.Context())); len(messagesOf(r.imap(alice), "Sent")) != 1 {
+		t.Errorf("%+v", receipts)
+	}
+}

@@ -1,0 +1,188 @@
+package mail_test
+
+import (
+	"encoding/base64"
+	"io"
+	"net"
+	"net/netip"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/emersion/go-sasl"
+	"github.com/emersion/go-smtp"
+	"github.com/google/go-cmp/cmp"
+
+	"granary/prod/config"
+	"granary/prod/mail"
+)
+
+const note = "From: " + alice + "\r\nSubject: note\r\n\r\ntext\r\n"
+
+func encoded(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
+
+func plain(user, password string) string { return "AUTH PLAIN " + encoded("\x00"+user+"\x00"+password) }
+
+// delivered returns a message as its recipient gets it.
+func delivered(from, to, via, message string) string {
+	return "Return-Path: <" + from + ">\r\nDelivered-To: " + to + "\r\nReceived: " + via + "; DATE\r\n" + message
+}
+
+const byLMTP = "from [127.0.0.1] by test with LMTP"
+
+var date = regexp.MustCompile(`\r\n\t\w{3}, \d\d \w{3} \d{4} [\d:]{8} \+0000`)
+
+func (r *rig) wantInbox(user string, want ...string) {
+	r.Helper()
+	if diff := cmp.Diff(want, r.inbox(user)); diff != "" {
+		r.Errorf("the mail of %s (-want +got):\n%.2000s", user, diff)
+	}
+}
+
+// TestLMTP: each recipient has an answer and a copy of its own. Lines may be long.
+func TestLMTP(t *testing.T) {
+	r := newRig(t, nil)
+	if err := r.store.SetQuota(t.Context(), bob, 1000); err != nil {
+		t.Fatal(err)
+	}
+	long := note + strings.Repeat("x", 100_000) + "\r\n"
+	l := r.smtp(r.dial(config.LMTP, near), "LHLO")
+	l.send("carol@example.net", bob+" alice+list@example.org", long, 452, 250)
+	l.send("", bob, note, 250)
+	l.say("MAIL FROM:<\"a\rb\"@example.net>", 553)
+	r.wantInbox(alice, delivered("carol@example.net", "alice+list@example.org", byLMTP, long))
+	r.wantInbox(bob, delivered("", bob, byLMTP, note))
+}
+
+// TestRule3: a mail server on another machine delivers only from a network that is named.
+func TestRule3(t *testing.T) {
+	r := newRig(t, func(c *mail.Config) { c.LMTPFrom = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")} })
+	r.smtp(r.dial(config.LMTP, "10.0.0.7"), "LHLO").send("", alice, note, 250)
+	l := newTalk(t, r.dial(config.LMTP, far))
+	l.say("LHLO client", 220, 421)
+	l.say("MAIL FROM:<>", 5)
+}
+
+// TestRule4: only an unknown recipient and a message that is too big are refused for good.
+func TestRule4(t *testing.T) {
+	r := newRig(t, nil)
+	l := r.smtp(r.dial(config.LMTP, near), "LHLO")
+	l.send("", alice, note+strings.Repeat("a line\r\n", messageMax/8), 552)
+	l.say("MAIL FROM:<>", 250)
+	l.say("RCPT TO:<nobody@example.org>", 550)
+	l.say("RCPT TO:<"+alice+">", 250)
+	r.down.Store(true)
+	l.say("RCPT TO:<nobody@example.org>", 451)
+	l.say("DATA", 354)
+	l.say(note+".", 451)
+	r.down.Store(false)
+	l.send("", alice, note, 250)
+
+	for _, cut := range []string{"DATA\r\n" + note, "BDAT 1000 LAST\r\n" + note} {
+		c := r.dial(config.LMTP, near)
+		l := r.smtp(c, "LHLO")
+		l.say("MAIL FROM:<>", 250)
+		l.say("RCPT TO:<"+alice+">", 250)
+		l.say(cut)
+		c.(*net.TCPConn).CloseWrite()
+		if answers := must(io.ReadAll(l.R)); strings.Contains(string(answers), "250 ") {
+			t.Errorf("%.14q was cut off: %s", cut, answers)
+		}
+	}
+	r.wantInbox(alice, delivered("", alice, byLMTP, note))
+}
+
+// TestRule5: a user must log in, and own the sender and the author. Without a relay, users reach each other.
+func TestRule5(t *testing.T) {
+	r := newRig(t, nil)
+	if err := r.store.AddAlias(t.Context(), alice, "info@example.org"); err != nil {
+		t.Fatal(err)
+	}
+	s := r.smtp(r.dial(config.Submission, near), "EHLO")
+	s.say("MAIL FROM:<"+alice+">", 530)
+	s.say("AUTH PLAIN "+encoded(bob+"\x00"+alice+"\x00"+password), 535)
+	s.say("AUTH LOGIN", 334)
+	s.say(encoded(alice), 334)
+	s.say(encoded(password), 235)
+	s.say("MAIL FROM:<"+bob+">", 550)
+	for _, header := range []string{"From: " + bob, "From: " + alice + ", " + bob, "Subject: no author",
+		"From: " + alice + "\r\nFrom: " + bob, "From : " + bob + "\r\nFrom: " + alice,
+		"Subject: a\rFrom: " + bob + "\r\nFrom: " + alice} {
+		s.send(alice, bob, header+"\r\n\r\ntext\r\n", 550)
+	}
+	s.say("MAIL FROM:<"+alice+">", 250)
+	s.say("RCPT TO:<carol@example.net>", 550)
+	s.say("RSET", 250)
+	text := "From: =?koi8-r?b?4czJ08E=?= <info@example.org>\r\n\r\ntext\r\n"
+	s.send("info@example.org", bob, text, 250)
+	r.wantInbox(bob, delivered("info@example.org", bob, "by test with ESMTPA", text))
+}
+
+// relay is an SMTP server with one login, which knows no nobody.
+type relay struct {
+	got    chan string
+	secret string
+	said   string
+}
+
+func (r *relay) AuthMechanisms() []string { return []string{sasl.Plain} }
+func (r *relay) Reset()                   {}
+func (r *relay) Logout() error            { return nil }
+
+func (r *relay) Auth(string) (sasl.Server, error) {
+	return sasl.NewPlainServer(func(_, user, password string) error {
+		if r.said = user; password != r.secret {
+			return smtp.ErrAuthFailed
+		}
+		return nil
+	}), nil
+}
+
+func (r *relay) Mail(from string, _ *smtp.MailOptions) error {
+	r.said += " from " + from
+	return nil
+}
+
+func (r *relay) Rcpt(to string, _ *smtp.RcptOptions) error {
+	if strings.HasPrefix(to, "nobody") {
+		return &smtp.SMTPError{Code: 554, Message: "not there"}
+	}
+	r.said += " to " + to
+	return nil
+}
+
+func (r *relay) Data(in io.Reader) error {
+	text, err := io.ReadAll(in)
+	r.got <- r.said + "\n" + string(text)
+	return err
+}
+
+// TestRelay: the relay gets what users send, and users get its answers. A fault of the relay bounces nothing.
+func TestRelay(t *testing.T) {
+	got, secrets := make(chan string, 1), make(chan string, 1)
+	far := smtp.NewServer(smtp.BackendFunc(func(*smtp.Conn) (smtp.Session, error) {
+		return &relay{got: got, secret: <-secrets}, nil
+	}))
+	far.AllowInsecureAuth = true
+	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	go far.Serve(l)
+	r := newRig(t, func(c *mail.Config) {
+		c.Relay = &mail.Relay{URL: must(url.Parse("smtp://granary@" + l.Addr().String())), Password: "secret"}
+	})
+	s := r.smtp(r.dial(config.Submission, near), "EHLO")
+	s.say(plain(alice, password), 235)
+	secrets <- "secret"
+	s.say("MAIL FROM:<"+alice+">", 250)
+	s.say("RCPT TO:<nobody@example.net>", 554)
+	s.say("RCPT TO:<carol@example.net>", 250)
+	s.say("DATA", 354)
+	s.say(note+"..dot\r\n.", 250)
+	if text, want := <-got, "granary from "+alice+" to carol@example.net\n"+note+".dot\r\n"; text != want {
+		t.Errorf("the relay got %q, want %q", text, want)
+	}
+	secrets <- "changed"
+	s.say("MAIL FROM:<"+alice+">", 451)
+	far.Close()
+	s.say("MAIL FROM:<"+alice+">", 451)
+}

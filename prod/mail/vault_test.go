@@ -1,0 +1,111 @@
+package mail
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/emersion/go-smtp"
+
+	"granary/core/fair"
+	"granary/core/rt"
+	"granary/prod/sched"
+)
+
+// TestVault: a key is unwrapped only with its root and its info. What follows from a root and from a password
+// never changes, since stored mail depends on it.
+func TestVault(t *testing.T) {
+	v := NewVault(sched.New(rt.NodeID{}, sched.Options{}))
+	root, key, info := bytes.Repeat([]byte{1}, keySize), bytes.Repeat([]byte{2}, keySize), []byte("info")
+	public, err := v.PublicKey(root)
+	if sum := sha256.Sum256(public); err != nil || hex.EncodeToString(sum[:8]) != "dfa7cb7ba2b93e5c" {
+		t.Errorf("the public key has the hash %x: %v", sum[:8], err)
+	}
+	wrapped, err := v.Wrap(public, info, key)
+	if err != nil || len(wrapped) != 1168 {
+		t.Fatalf("%d bytes: %v", len(wrapped), err)
+	}
+	if got, err := v.Unwrap(root, info, wrapped); err != nil || !bytes.Equal(got, key) {
+		t.Errorf("unwrapped %x: %v", got, err)
+	}
+	for name, bad := range map[string][3][]byte{"another root": {key, info, wrapped},
+		"another info": {root, nil, wrapped}, "cut": {root, info, wrapped[:100]}} {
+		if _, err := v.Unwrap(bad[0], bad[1], bad[2]); err == nil {
+			t.Errorf("%s: unwrapped", name)
+		}
+	}
+	// The reference implementation of Argon2 gives the same.
+	stretched, err := v.Stretch(t.Context(), "password", []byte("0123456789abcdef"))
+	if err != nil || hex.EncodeToString(stretched) != "b8a64b68dea6b88ca8c8862be706aac37cbecda0db7bd68b48f8fa2e7feb6f3e" {
+		t.Errorf("stretched %x: %v", stretched, err)
+	}
+}
+
+// TestRule6Logins: while four passwords are stretched no fifth is. One client fills half of the queue, and
+// another one can still wait.
+func TestRule6Logins(t *testing.T) {
+	v := NewVault(sched.New(rt.NodeID{}, sched.Options{}))
+	for range runningMax {
+		v.running.TryAcquire(fair.Client{})
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	greedy := fair.Client{Address: "greedy"}
+	v.admitted.TryShare(greedy, (runningMax+waitingMax)/2)
+	for client, want := range map[fair.Client]error{greedy: errLoginsWait, {Address: "other"}: context.Canceled} {
+		if _, err := v.Stretch(fair.With(ended, client), "password", nil); !errors.Is(err, want) {
+			t.Errorf("%s: %v, want %v", client.Address, err, want)
+		}
+	}
+}
+
+// TestRule6Messages: a message for which no memory is left is put off, and all memory comes back.
+func TestRule6Messages(t *testing.T) {
+	env := sched.New(rt.NodeID{}, sched.Options{})
+	s := &Server{Config: Config{Env: env}, memory: fair.NewSemaphore(env, 5*memoryStep)}
+	message := func() io.Reader { return strings.NewReader(strings.Repeat("x", 2*memoryStep+1)) }
+	second := func(context.Context, []byte) error {
+		return s.receive(fair.Client{}, message(), func(context.Context, []byte) error { return nil })
+	}
+	var answer *smtp.SMTPError
+	if err := s.receive(fair.Client{}, message(), second); !errors.As(err, &answer) || answer.Code != 452 {
+		t.Errorf("two at a time: %v", err)
+	}
+	if err := second(nil, nil); err != nil || s.memory.InUse() != 0 {
+		t.Errorf("alone: %v, and %d bytes stay in use", err, s.memory.InUse())
+	}
+}
+
+func TestLocalName(t *testing.T) {
+	if got := localName("Work.2024/25", '.'); got != "Work/2024-25" {
+		t.Error(got)
+	}
+}
+
+// FuzzAuthors: a header that has authors has one line that begins the field From, however lines end.
+//
+//fuzz:others
+func FuzzAuthors(f *testing.F) {
+	f.Add("From: A <a@example.org>,\r\n b@example.org\r\nTo: c@example.org\r\n\r\nFrom: d@example.org\r\n")
+	f.Add("From : a@example.org\nFrom: b@example.org\n\n")
+	f.Fuzz(func(t *testing.T, message string) {
+		if len(authors([]byte(message))) == 0 {
+			return
+		}
+		header, _, _ := strings.Cut(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(message), "\n\n")
+		fields := 0
+		for line := range strings.Lines(header) {
+			if name, _, _ := strings.Cut(line, ":"); strings.EqualFold(strings.TrimRight(name, " \t"), "From") {
+				fields++
+			}
+		}
+		if fields != 1 {
+			t.Errorf("%d fields From", fields)
+		}
+	})
+}
