@@ -181,11 +181,14 @@ func (s *Store) onMerge(tx *table.Tx, at table.Address, old *itemRow, joined ite
 	local.PK = joined.PK
 	c.Known = c.Known.minus(before).plus(joined.State)
 	c.Counts = c.Counts.plus(countsOf(before), -1).plus(countsOf(joined.State), 1)
-	return local.publish(records, at.PK, s.millis())
+	last := c.At
+	err := local.publish(records, at.PK, s.millis())
+	s.journal.add(at, last, c.At)
+	return err
 }
 
 // publish stores a count and marks it dirty, so that it is sent to the index.
-func (local localCount) publish(records kv.Writer, pk []byte, now uint64) error {
+func (local *localCount) publish(records kv.Writer, pk []byte, now uint64) error {
 	local.Count.At = max(local.Count.At+1, now)
 	records.Put(under(prefixDirty, pk), binary.BigEndian.AppendUint64(nil, local.Count.At))
 	return local.put(records, pk)

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"granary/core/bucket"
 	"granary/core/crdt"
 	"granary/core/crdt/crdttest"
 	"granary/core/rt"
@@ -103,14 +105,19 @@ func TestMarkerMisses(t *testing.T) {
 		look := func(asked []int, limit int) {
 			var next marker
 			for _, n := range asked {
-				var news []seenItem
+				page := newPage(uint64(n+1), m, limit) // each row has one byte
 				for _, sk := range sortedKeys(nodes[n]) {
-					if c := nodes[n][sk].Context(); m.isNew(sk, c) && len(news) < limit {
-						news = append(news, seenItemOf(sk, c))
-						seen[sk] = seen[sk].Join(c)
+					if c := nodes[n][sk].Context(); m.isNew(sk, c) {
+						page.add(table.Row{Sort: []byte(sk)}, c)
 					}
 				}
-				next = next.join(m.mark(uint64(n+1), news, len(news) < limit))
+				var news []seenItem
+				for _, row := range page.close() {
+					sk := string(row.Sort)
+					news, seen[sk] = append(news, seenItemOf(sk, nodes[n][sk].Context())),
+						seen[sk].Join(nodes[n][sk].Context())
+				}
+				next = next.join(m.mark(uint64(n+1), news, page.upto))
 			}
 			m = next
 		}
@@ -260,4 +267,31 @@ func FuzzMarker(f *testing.F) {
 			t.Error(err)
 		}
 	})
+}
+
+// TestJournal: it leads from a version to a later one, past failed transactions, and knows where it ends.
+func TestJournal(t *testing.T) {
+	j := &journal{lock: new(sync.Mutex), new: map[version]change{}}
+	pk, other := itemPK(bucket.BucketID{}, "a"), itemPK(bucket.BucketID{}, "b")
+	add := func(pk []byte, sk string, before, after uint64) {
+		j.add(table.Address{PK: pk, Sort: []byte(sk)}, before, after)
+	}
+	add(pk, "y", 1, 2)
+	add(pk, "failed", 2, 3)
+	add(other, "other", 2, 4)
+	add(pk, "x", 2, 4)
+	add(pk, "y", 4, 5)
+	for versions, want := range map[[2]uint64]string{{1, 5}: "[x y] true", {4, 5}: "[y] true",
+		{9, 9}: "[] true",
+		{0, 5}: "[] false", {3, 5}: "[] false", {5, 6}: "[] false", {5, 4}: "[] false"} {
+		if got := fmt.Sprint(j.between(pk, versions[0], versions[1])); got != want {
+			t.Errorf("versions %v: %s, want %s", versions, got, want)
+		}
+	}
+	for at := range uint64(2 * journalMax / 1000) {
+		add(other, strings.Repeat("k", 1000), at, at+1)
+	}
+	if _, ok := j.between(pk, 4, 5); ok {
+		t.Error("the journal keeps more than its bound")
+	}
 }

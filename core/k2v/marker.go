@@ -18,12 +18,15 @@ var kindMarker = codec.Register(0x73, 1, "k2v marker")
 // marker is what a client of PollRange has seen: all that each node wrote in the range up to its time in
 // Clock, and for the items in Items also later writes.
 //
-// Only a node's own complete answer moves its time in Clock, since no other node knows all of its writes.
+// Only a node's own answer moves its time in Clock, since no other node knows all of its writes.
 type marker struct {
 	Clock crdt.Context `cbor:"1,keyasint,omitempty"`
 	Items []seenItem   `cbor:"2,keyasint,omitempty"`
 	// Floor: all deletions up to it were returned, of items that had been returned.
 	Floor hlc.Stamp `cbor:"3,keyasint,omitempty"`
+	// Cursors spare replicas the reading of items that have not changed. They say nothing that the rest does
+	// not.
+	Cursors []cursor `cbor:"4,keyasint,omitempty"`
 }
 
 // fresh reports whether nothing was returned yet.
@@ -53,13 +56,11 @@ func (m marker) isNew(sk string, context crdt.Context) bool {
 	return context.Named().Newer(seen)
 }
 
-// mark returns the marker after a node's answer: items are those new to m, ordered by sort key. whole says
-// that the answer was complete.
-func (m marker) mark(node uint64, items []seenItem, whole bool) marker {
+// mark returns the marker after a node's answer: items are those new to m, ordered by sort key. They
+// have all writes of the node up to a time.
+func (m marker) mark(node uint64, items []seenItem, upto uint64) marker {
 	for _, t := range items {
-		if whole {
-			m.Clock = m.Clock.With(crdt.Dot{Node: node, Time: t.Seen.At(node)})
-		}
+		m.Clock = m.Clock.With(crdt.Dot{Node: node, Time: min(t.Seen.At(node), upto)})
 	}
 	return m.join(marker{Items: items})
 }
@@ -104,7 +105,7 @@ func (m marker) restrict(hold func(sk string) bool) marker {
 			items = append(items, t)
 		}
 	}
-	return marker{m.Clock, items, m.Floor}
+	return marker{m.Clock, items, m.Floor, m.Cursors}
 }
 
 // encode returns the marker for clients. Errors: ErrInvalid if it would be too long.
@@ -149,7 +150,7 @@ func (m marker) ordered() bool {
 			return false
 		}
 	}
-	return sorted(m.Clock)
+	return sorted(m.Clock) && len(m.Cursors) <= cursorsMax
 }
 
 func sortedKeys(m map[string]crdt.DVVS) []string {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"math"
 	"time"
 
 	"granary/core/bucket"
@@ -111,23 +111,21 @@ type newsResponse struct {
 	// new to the marker may have been collected.
 	Floor  hlc.Stamp `cbor:"4,keyasint,omitempty"`
 	Forgot bool      `cbor:"5,keyasint,omitempty"`
+	// An incomplete answer has all writes of the actor up to the time Upto. A complete one has a Cursor.
+	Upto   uint64 `cbor:"6,keyasint,omitempty"`
+	Cursor cursor `cbor:"7,keyasint,omitzero"`
 }
 
 // methodNews goes from the node that a client polls at to a replica: it returns the items of a range that
 // are new since a marker.
 var methodNews = rpc.NewMethod[newsRequest, newsResponse]("k2v.news", rpc.Meta)
 
-// newsMax bounds the rows of one answer, in bytes. A single longer one is still sent.
-const newsMax = 2 << 20
-
-// newsItems is the most items of one answer.
-const newsItems = 1000
-
 // handleNews returns the items of a range in this node's store that are new to a marker.
 func (s *Store) handleNews(_ context.Context, _ rt.NodeID, req *newsRequest) (*newsResponse, error) {
-	resp := &newsResponse{Actor: s.actor}
-	start, end := Range{Prefix: req.Prefix, Start: req.Start, End: req.End}.bounds()
-	size := 0
+	if len(req.PK) != itemPKLen {
+		return nil, fmt.Errorf("partition key of %d bytes: %w", len(req.PK), rpc.ErrMalformed)
+	}
+	resp, page := &newsResponse{Actor: s.actor}, newPage(s.actor, req.Marker, newsMax)
 	var failed error
 	err := s.tables.Local(req.PK, func(r *table.Reader) error {
 		if err := migration.AdmitRead(s.env, r.Records(), req.Plan); err != nil {
@@ -141,24 +139,19 @@ func (s *Store) handleNews(_ context.Context, _ rt.NodeID, req *newsRequest) (*n
 		if resp.Forgot = !req.Marker.fresh() && gc.Purged > req.Marker.Floor; resp.Forgot {
 			return nil
 		}
-		return s.rows.items.ScanRows(r, start, end, func(row table.Row) bool {
-			state, err := stateOf(row)
-			if failed = err; err != nil {
-				return false
+		resp.Cursor = s.cursorOf(r, req)
+		return s.eachCandidate(r, req, resp.Cursor, func(row table.Row) bool {
+			var state crdt.DVVS
+			if state, failed = stateOf(row); failed == nil &&
+				req.Marker.isNew(string(row.Sort), state.Context()) {
+				page.add(row, state.Context())
 			}
-			if !req.Marker.isNew(string(row.Sort), state.Context()) {
-				return true
-			}
-			if size += len(row.Sort) + len(row.Value); len(resp.Rows) > 0 &&
-				(size > newsMax || len(resp.Rows) >= newsItems) {
-				resp.Cut = true
-				return false
-			}
-			row.Sort, row.Value = slices.Clone(row.Sort), slices.Clone(row.Value)
-			resp.Rows = append(resp.Rows, row)
-			return true
+			return failed == nil
 		})
 	})
+	if resp.Rows, resp.Cut = page.close(), page.cut; resp.Cut {
+		resp.Upto, resp.Cursor = page.upto, cursor{}
+	}
 	return resp, errors.Join(err, failed)
 }
 
@@ -169,8 +162,8 @@ func (s *Store) handleNews(_ context.Context, _ rt.NodeID, req *newsRequest) (*n
 // Each state of an item is returned at least once, and maybe again. A slow client gets the present states. A
 // client that was away while tombstones were collected must begin again.
 //
-// Errors: those of PollItem, ErrForgotten. Cost: as PollItem, with a read of the range at the replicas for
-// each look.
+// Errors: those of PollItem, ErrForgotten. Cost: as PollItem. The replicas read the range for the first look,
+// and then the items that have changed.
 func (s *Store) PollRange(ctx context.Context, b bucket.BucketID, pk string, r Range, seen string,
 	limit time.Duration) (news News, err error) {
 	var m marker
@@ -217,6 +210,7 @@ func (s *Store) news(ctx context.Context, pk []byte, r Range, m marker) (items [
 	}
 	req := &newsRequest{PK: pk, Prefix: r.Prefix, Start: r.Start, End: r.End, Marker: m, Plan: view.Plan()}
 	found, forgot, floor := map[string]crdt.DVVS{}, false, hlc.Stamp(0)
+	cursors := m.Cursors
 	err = askReplicas(ctx, s, view, pollGrace, fmt.Sprintf("news of partition %x", pk),
 		func(ctx context.Context, to rt.NodeID) (*newsResponse, error) {
 			return methodNews.Call(ctx, s.endpoint, to, req)
@@ -232,8 +226,11 @@ func (s *Store) news(ctx context.Context, pk []byte, r Range, m marker) (items [
 				fresh = append(fresh, seenItemOf(string(row.Sort), state.Context()))
 				found[string(row.Sort)] = found[string(row.Sort)].Join(state)
 			}
-			next = next.join(m.mark(resp.Actor, fresh, !resp.Cut))
-			more = more || resp.Cut
+			if !resp.Cut {
+				resp.Upto = math.MaxUint64
+			}
+			next = next.join(m.mark(resp.Actor, fresh, resp.Upto))
+			more, cursors = more || resp.Cut, withCursor(cursors, resp.Cursor)
 			return nil
 		})
 	if forgot && err == nil {
@@ -248,6 +245,7 @@ func (s *Store) news(ctx context.Context, pk []byte, r Range, m marker) (items [
 	if !more && len(next.Items) > 0 { // each replica has all writes up to the GC watermark
 		next = next.join(marker{Clock: crdt.Context{{Node: crdt.AllNodes, Time: timeOf(floor)}}})
 	}
+	next.Cursors = cursors
 	for _, sk := range sortedKeys(found) {
 		items = append(items, itemOf([]byte(sk), found[sk]))
 	}

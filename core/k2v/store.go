@@ -45,6 +45,7 @@ type Store struct {
 	actor    uint64 // this node with this store, in dots
 	watchers *watchers
 	watched  *watched
+	journal  *journal
 }
 
 // New returns a node's store and registers its methods with the endpoint.
@@ -55,7 +56,7 @@ func New(c Config) *Store {
 	if s.valueMax == 0 {
 		s.valueMax = ValueMax
 	}
-	s.watchers, s.watched = newWatchers(c.Env), newWatched(c.Env)
+	s.watchers, s.watched, s.journal = newWatchers(c.Env), newWatched(c.Env), newJournal(c.Env)
 	s.rows.store = s
 	s.readers()
 	rpc.Handle(c.Endpoint, methodStore, s.handleStore)
