@@ -87,7 +87,7 @@ func (a *Account) resolve(ctx context.Context, name string,
 		err = confirm(ctx)
 	}
 	if errors.Is(err, errRenamed) {
-		err = use(info.ID, func(context.Context) error { return nil })
+		err = use(info.ID, nothing)
 	}
 	return info, err
 }

@@ -52,11 +52,13 @@ func TestUsers(t *testing.T) {
 		s.refused("a user as an alias", here.RemoveAlias(s.ctx, world.MailAddress), mail.ErrInvalid)
 
 		home := s.RunMail(s.Env, s.bucket())
-		s.want("at home", s.show(must(home.Login(s.ctx, world.MailAddress, world.MailPassword)), "INBOX"), "1 hello")
+		s.want("at home", s.show(must(home.Login(s.ctx, world.MailAddress, world.MailPassword)), "INBOX"),
+			"1 hello")
 
 		check(here.RemoveUser(s.ctx, world.MailAddress))
 		s.sleep(2 * time.Minute)
-		s.want("buckets", must(new(s.MailConfig(s.Env, 0, s.Key).S3).Buckets(s.ctx)), []string{mail.Directory})
+		s.want("buckets", must(new(s.MailConfig(s.Env, 0, s.Key).S3).Buckets(s.ctx)),
+			[]string{mail.Directory})
 		s.want("valid", a.Valid(world.MailPassword), false)
 		s.refused("delivery", s.deliver(there, "x"), mail.ErrNoUser)
 		s.refused("the alias", s.tryLogin(there, "al@example.org", world.MailPassword), mail.ErrPassword)
@@ -84,13 +86,15 @@ func TestPasswords(t *testing.T) {
 		s.add(a, mail.Inbox, "to the new key")
 		const all = "1 before, 2 to the old key, 3 to the new key"
 		s.want("a session that goes on", s.show(stays, mail.Inbox), all)
-		s.want("by the recovery key", s.show(must(s.Stores[2].Login(s.ctx, address, recovery)), mail.Inbox), all)
+		s.want("by the recovery key", s.show(must(s.Stores[2].Login(s.ctx, address, recovery)), mail.Inbox),
+			all)
 		check(a.SetPassword(s.ctx, mail.Recovery, ""))
 		s.refused("the last password", a.SetPassword(s.ctx, mail.Main, ""), mail.ErrInvalid)
 	})
 }
 
-// TestTree: mailboxes are created once, renamed with their children, and a name that returns is a new mailbox.
+// TestTree: mailboxes are created once, renamed with their children, and a name that returns is a new
+// mailbox.
 func TestTree(t *testing.T) {
 	play(t, func(s *scene) {
 		accounts := []*mail.Account{s.login(0), s.login(1), s.login(2)}
@@ -162,11 +166,7 @@ func TestLimits(t *testing.T) {
 // TestRestoreAndSweep: deleted mail can come back for a while. Then its bytes go, and no others.
 func TestRestoreAndSweep(t *testing.T) {
 	play(t, func(s *scene) {
-		c := s.MailConfig(s.Env, 0, s.Key)
-		c.KeepDeleted = time.Hour
-		store, raw := s.RunMail(s.Env, c), s.bucket()
-		a := must(store.Login(s.ctx, world.MailAddress, world.MailPassword))
-		began := s.Env.Wall()
+		a, raw, began := s.login(0), s.bucket(), s.Env.Wall()
 		s.add(a, mail.Inbox, "stays", "moves", "returns")
 		s.add(a, "Junk", "spam")
 		inbox := s.open(a, mail.Inbox)
@@ -182,10 +182,13 @@ func TestRestoreAndSweep(t *testing.T) {
 
 		must(inbox.Expunge(s.ctx, uids(4, 4)))
 		check(a.Delete(s.ctx, "Junk (restored 1)"))
-		s.sleep(2*time.Hour + time.Minute)
+		s.Env.SetWallOffset(8 * 24 * time.Hour)
+		for _, m := range s.Machines {
+			m.SetWall(8 * 24 * time.Hour)
+		}
+		s.sleep(time.Minute) // the sweep is due
 		_, _, err := a.Copy(s.ctx, "Sent", list[2:])
 		s.refused("a copy of what was expunged long ago", err, mail.ErrNoMessage)
-		check(a.Sweep(s.ctx))
 		s.want("objects", len(must(raw.S3.List(s.ctx, "raw/", "")).Versions), 2)
 		s.want("the summary", s.read(s.login(1), list[2], 0, 9), "(gone)")
 		s.want("vanished", must(inbox.Sync(s.ctx)).Vanished(1).String(), "2:4")
@@ -200,13 +203,16 @@ func TestExchange(t *testing.T) {
 		a, raw := s.login(0), s.bucket()
 		s.add(a, mail.Inbox, "yes", "no!")
 		list := s.open(a, mail.Inbox).View().Messages
-		place := func(m mail.Message) (string, string) { return "summary/" + m.Blob.String()[30:], m.Blob.String() }
+		place := func(m mail.Message) (string, string) {
+			return "summary/" + m.Blob.String()[30:], m.Blob.String()
+		}
 		pk, sk := place(list[0])
 		yes := must(raw.K2V.Read(s.ctx, pk, sk)).Values[0]
 		pk, sk = place(list[1])
 		must(raw.K2V.Update(s.ctx, pk, sk, func([]client.Value) client.Value { return yes }))
 		_, faults, err := a.Check(s.ctx)
 		s.want("faults", len(must(faults, err)), 1)
-		s.want("the fault", strings.Contains(fmt.Sprint(faults), "INBOX, UID 2: summary/"+sk+" is damaged"), true)
+		s.want("the fault", strings.Contains(fmt.Sprint(faults), "INBOX, UID 2: summary/"+sk+" is damaged"),
+			true)
 	})
 }

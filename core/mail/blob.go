@@ -38,7 +38,7 @@ func summaryPartition(blob string) string { return "summary/" + blob[len(blob)-2
 // Summary describes the bytes of a message.
 type Summary struct {
 	Size    int64      `cbor:"1,keyasint"`
-	Header  []byte     `cbor:"2,keyasint"` // the first mime.HeaderSize bytes; nil beyond 32 KiB: Read has them
+	Header  []byte     `cbor:"2,keyasint"` // with its empty line; nil beyond 32 KiB: Read has it
 	Root    *mime.Part `cbor:"3,keyasint"` // shared: do not change it
 	Preview string     `cbor:"4,keyasint,omitempty"`
 	// Key encrypts the chunks of the message, and Ends says where each ends in the object. They are for Read.
@@ -89,9 +89,10 @@ func (a *Account) Summaries(ctx context.Context, blobs []BlobID) ([]*Summary, er
 	}
 	a.lock.Unlock()
 	batches := slices.Collect(slices.Chunk(missing, 100))
-	return list, rt.Each(ctx, a.env, "mail summaries", 10, len(batches), func(ctx context.Context, b int) error {
-		return a.readSummaries(ctx, blobs, batches[b], list)
-	})
+	return list, rt.Each(ctx, a.env, "mail summaries", 10, len(batches),
+		func(ctx context.Context, b int) error {
+			return a.readSummaries(ctx, blobs, batches[b], list)
+		})
 }
 
 // readSummaries sets list[i] to the summary of blobs[i], for some i.
@@ -170,7 +171,8 @@ func (a *Account) Read(ctx context.Context, s *Summary, offset, n int64, w io.Wr
 			return err
 		}
 		for i := first; i < beyond; i++ {
-			chunk, err := a.decrypt(c, name, chunkNonce(i), raw[starts[i]-starts[first]:starts[i+1]-starts[first]])
+			chunk, err := a.decrypt(c, name, chunkNonce(i),
+				raw[starts[i]-starts[first]:starts[i+1]-starts[first]])
 			from, to := offset-i*chunkSize, min(end-i*chunkSize, chunkSize)
 			if err == nil && int64(len(chunk)) < to {
 				err = fmt.Errorf("%s is %w: chunk %d is short", name, ErrDamaged, i)

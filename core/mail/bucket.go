@@ -179,6 +179,8 @@ func hasCode(err error, code string) bool {
 	return errors.As(err, &k2v) && k2v.Code == code || errors.As(err, &s3) && s3.Code == code
 }
 
+func noBucket(err error) bool { return hasCode(err, "NoSuchBucket") }
+
 func (b *bucket) put(ctx context.Context, key string, content []byte) error {
 	_, err := b.s3.Put(ctx, key, nil, bytes.NewReader(content), int64(len(content)))
 	return err
@@ -201,12 +203,13 @@ func (b *bucket) eachObject(ctx context.Context, prefix string, before time.Time
 		if err != nil {
 			return err
 		}
-		err = rt.Each(ctx, b.env, "mail objects", 16, len(page.Versions), func(ctx context.Context, i int) error {
-			if v := page.Versions[i]; v.LastModified.Before(before) {
-				return f(ctx, v.Key)
-			}
-			return nil
-		})
+		err = rt.Each(ctx, b.env, "mail objects", 16, len(page.Versions),
+			func(ctx context.Context, i int) error {
+				if v := page.Versions[i]; v.LastModified.Before(before) {
+					return f(ctx, v.Key)
+				}
+				return nil
+			})
 		if marker = page.NextKey; err != nil || marker == "" {
 			return err
 		}

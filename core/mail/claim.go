@@ -54,7 +54,7 @@ func (u *user) appender(id MailboxID) *appender {
 	return u.appenders[id]
 }
 
-// append stores messages, and adds them to a mailbox. confirm may be nil; its error prevents the addition.
+// append stores messages, and adds them to a mailbox. An error of confirm prevents the addition.
 func (u *user) append(ctx context.Context, id MailboxID, list []NewMessage,
 	confirm func(context.Context) error) ([]UID, error) {
 	entries, size := make([]entry, len(list)), int64(0)
@@ -74,17 +74,15 @@ func (u *user) append(ctx context.Context, id MailboxID, list []NewMessage,
 		return rt.Each(ctx, u.env, "mail blobs", 16, len(list)+1, func(ctx context.Context, i int) error {
 			if i > 0 {
 				return u.storeBlob(ctx, entries[i-1].Blob, list[i-1].Bytes)
-			} else if confirm != nil {
-				return confirm(ctx)
 			}
-			return nil
+			return confirm(ctx)
 		})
 	}
 	if size > overlapMax || len(list) > 8 {
 		if err := store(ctx); err != nil {
 			return nil, err
 		}
-		store = func(context.Context) error { return nil }
+		store = nothing
 	}
 	uids, err := u.appender(id).add(ctx, entries, store)
 	if err == nil {
@@ -236,7 +234,8 @@ func (a *appender) try(ctx context.Context, n int, leap uint64) (r *row, prev ui
 	a.top = UID(min(first+uint64(n)-1, math.MaxUint32))
 	a.lock.Unlock()
 	if first+uint64(n) > math.MaxUint32 {
-		return nil, 0, fmt.Errorf("%w: the mailbox has used all UIDs; move its messages to a new one", ErrLimit)
+		return nil, 0, fmt.Errorf("%w: the mailbox has used all UIDs; move its messages to a new one",
+			ErrLimit)
 	}
 	r = &row{First: UID(first), last: UID(first) + UID(n) - 1, Since: max(a.env.Wall().Unix(), 1)}
 	r.key = claimKey(r.last, a.randomDigits())
@@ -284,7 +283,8 @@ func (a *appender) look(ctx context.Context, claim *row) (prev uint64, err error
 		if err != nil {
 			return 0, err
 		}
-		prev, top, alone = max(prev, r.Stamp), max(top, r.last), alone && (r.key == claim.key || r.last < claim.First)
+		prev, top = max(prev, r.Stamp), max(top, r.last)
+		alone = alone && (r.key == claim.key || r.last < claim.First)
 	}
 	if a.learnTop(top); !alone {
 		return 0, errCollision

@@ -65,7 +65,7 @@ func (s *server) readAddress(ctx context.Context, text string) (a address, err e
 	if err == nil {
 		a, err = load[address](valueOf(found[0]...), kindAddress)
 	}
-	if err == nil && a.Bucket == "" || hasCode(err, "NoSuchBucket") {
+	if err == nil && a.Bucket == "" || noBucket(err) {
 		err = fmt.Errorf("%w: %s", ErrNoUser, name)
 	}
 	return a, err
@@ -163,7 +163,7 @@ func (s *Store) AddUser(ctx context.Context, text, password string, quota int64)
 // allAddresses returns the rows of the directory by address.
 func (s *server) allAddresses(ctx context.Context) (map[string]address, error) {
 	found, err := s.bucket(Directory).search(ctx, client.Search{PK: addressPartition})
-	if hasCode(err, "NoSuchBucket") {
+	if noBucket(err) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
@@ -191,18 +191,19 @@ func (s *Store) Users(ctx context.Context) (users []User, err error) {
 			users = append(users, User{Address: name, Bucket: a.Bucket})
 		}
 	}
-	return users, rt.Each(ctx, s.env, "mail users", parallel, len(users), func(ctx context.Context, i int) error {
-		u := &users[i]
-		if u.Aliases = aliases[u.Bucket]; rows[u.Address].Removing {
-			return nil
-		}
-		p, err := s.user(u.Bucket).readProfile(ctx)
-		if err == nil {
-			u.Quota, u.Created, u.Passwords = p.Quota, time.Unix(p.Created, 0).UTC(),
-				slices.Sorted(maps.Keys(p.Passwords))
-		}
-		return err
-	})
+	return users, rt.Each(ctx, s.env, "mail users", parallel, len(users),
+		func(ctx context.Context, i int) error {
+			u := &users[i]
+			if u.Aliases = aliases[u.Bucket]; rows[u.Address].Removing {
+				return nil
+			}
+			p, err := s.user(u.Bucket).readProfile(ctx)
+			if err == nil {
+				u.Quota, u.Created, u.Passwords = p.Quota, time.Unix(p.Created, 0).UTC(),
+					slices.Sorted(maps.Keys(p.Passwords))
+			}
+			return err
+		})
 }
 
 // RemoveUser deletes a user with aliases, mail and bucket. It can be repeated after a failure.

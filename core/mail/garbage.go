@@ -160,7 +160,7 @@ func (a *Account) Restore(ctx context.Context, since time.Time) (n int, err erro
 				list = append(list, m)
 			}
 		}
-		uids, err := a.appender(boxes[i].ID).add(ctx, entriesOf(list), func(context.Context) error { return nil })
+		uids, err := a.appender(boxes[i].ID).add(ctx, entriesOf(list), nothing)
 		if n += len(uids); err != nil {
 			return n, err
 		}
@@ -209,7 +209,8 @@ func (a *Account) Check(ctx context.Context) (n int, faults []string, err error)
 		if err != nil {
 			return n, faults, err
 		}
-		n, faults = n+len(lines), append(faults, slices.DeleteFunc(lines, func(s string) bool { return s == "" })...)
+		n += len(lines)
+		faults = append(faults, slices.DeleteFunc(lines, func(s string) bool { return s == "" })...)
 	}
 	return n, faults, nil
 }

@@ -258,7 +258,8 @@ func (s *server) decompress(packed []byte) ([]byte, error) {
 	c := rt.Reuse[coder](s.coders)
 	defer s.coders.Put(c)
 	if c.decoder == nil {
-		c.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(plainMax))
+		c.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1),
+			zstd.WithDecoderMaxMemory(plainMax))
 	}
 	return c.decoder.DecodeAll(packed[1:], nil)
 }

@@ -91,7 +91,7 @@ func (s *Store) Login(ctx context.Context, address, password string) (*Account, 
 	if err == nil {
 		p, err = u.setProfile(valueOf(found[0]...))
 	}
-	if errors.Is(err, ErrNoUser) || errors.Is(err, errRemoved) || hasCode(err, "NoSuchBucket") {
+	if errors.Is(err, ErrNoUser) || errors.Is(err, errRemoved) || noBucket(err) {
 		// It takes as long as a wrong password, so that nobody learns which addresses exist.
 		if _, err = s.config.Vault.Stretch(ctx, password, make([]byte, 16)); err == nil {
 			err = ErrPassword
@@ -136,7 +136,8 @@ func (u *user) login(ctx context.Context, p *profile, password string) (*Account
 		if public, err := u.config.Vault.PublicKey(roots[:keySize]); err != nil {
 			return nil, err
 		} else if !bytes.Equal(public, p.Public) {
-			return nil, fmt.Errorf("the public key of %s is %w: somebody has replaced it", p.Address, ErrDamaged)
+			return nil, fmt.Errorf("the public key of %s is %w: somebody has replaced it", p.Address,
+				ErrDamaged)
 		}
 	}
 	u.lock.Lock()
@@ -264,7 +265,8 @@ func (a *Account) rewrap(ctx context.Context, public []byte) error {
 		if err != nil {
 			return err
 		}
-		list = append(list, client.Insertion{PK: keysPartition, SK: item.SortKey, Token: &item.Token, Value: wrapped})
+		list = append(list, client.Insertion{PK: keysPartition, SK: item.SortKey, Token: &item.Token,
+			Value: wrapped})
 	}
 	return a.insertAll(ctx, list)
 }

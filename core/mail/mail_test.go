@@ -48,6 +48,7 @@ func play(t *testing.T, story func(*scene)) {
 	t.Helper()
 	t.Parallel()
 	o := world.Sites(1, roundTrip)
+	o.Resting = true
 	w, err := world.NewMail(o)
 	if err != nil {
 		t.Fatal(err)
@@ -113,7 +114,8 @@ func (s *scene) show(a *mail.Account, name string) string {
 	defer m.Close()
 	var lines []string
 	for _, msg := range m.View().Messages {
-		lines = append(lines, strings.TrimSpace(fmt.Sprint(msg.UID, " ", s.read(a, msg, 0, 1<<30), " ", msg.Flags)))
+		lines = append(lines, strings.TrimSpace(fmt.Sprint(msg.UID, " ", s.read(a, msg, 0, 1<<30), " ",
+			msg.Flags)))
 	}
 	return strings.Join(lines, ", ")
 }
@@ -159,7 +161,8 @@ func TestSites(t *testing.T) {
 
 		must(inbox.Store(s.ctx, uids(2, 9), mail.Add, mail.Seen))
 		after := must(other.Wait(s.ctx, before))
-		s.want("counts", []any{after.Unseen, after.Bytes, after.Keywords}, []any{1, int64(11), []string{"old"}})
+		s.want("counts", []any{after.Unseen, after.Bytes, after.Keywords},
+			[]any{1, int64(11), []string{"old"}})
 		s.want("ModSeq of an unchanged message", after.Messages[0].ModSeq, before.Messages[0].ModSeq)
 
 		second(b.Move(s.ctx, other, "Archive", after.Messages[1:2]))
@@ -179,7 +182,8 @@ func TestRead(t *testing.T) {
 		a := s.login(0)
 		s.add(a, mail.Inbox, string(text), "")
 		list := s.open(a, mail.Inbox).View().Messages
-		for _, r := range [][2]int{{0, 1 << 30}, {0, 0}, {chunk - 1, 2}, {chunk, chunk}, {9 * chunk, 9}, {10 * chunk, 1}} {
+		for _, r := range [][2]int{{0, 1 << 30}, {0, 0}, {chunk - 1, 2}, {chunk, chunk}, {9 * chunk, 9},
+			{10 * chunk, 1}} {
 			want := text[min(r[0], len(text)):min(r[0]+r[1], len(text))]
 			s.want(fmt.Sprint(r), s.read(a, list[0], int64(r[0]), int64(r[1])) == string(want), true)
 		}

@@ -31,6 +31,7 @@ type Mailbox struct {
 
 	mutex        *rt.Mutex // guards the fields up to the empty line
 	marker       string
+	listUntil    time.Duration // when to try polls again, if the marker is listed
 	rows         map[string]*row
 	pointer      pointer
 	pointerToken client.Token
@@ -87,9 +88,10 @@ func (m *Mailbox) end() {
 // watch follows the changes of all servers until ctx ends. After failures it pauses up to 30 s.
 func (m *Mailbox) watch(ctx context.Context) error {
 	for pause := time.Duration(0); m.env.Sleep(ctx, pause) == nil; {
-		if err := m.follow(ctx); err == nil {
+		err := m.follow(ctx)
+		if pause = min(2*pause+time.Second/2, 30*time.Second); err == nil {
 			pause = 0
-		} else if pause = min(2*pause+time.Second/2, 30*time.Second); ctx.Err() == nil && pause > 10*time.Second {
+		} else if ctx.Err() == nil && pause > 10*time.Second {
 			m.report("follow a mailbox", err)
 		}
 	}
@@ -102,7 +104,13 @@ func (m *Mailbox) follow(ctx context.Context) error {
 		return err
 	}
 	marker, began := m.marker, m.env.Now()
-	m.mutex.Unlock()
+	if m.mutex.Unlock(); marker == listed {
+		err := m.env.Sleep(ctx, listEvery)
+		if err == nil {
+			_, err = m.Sync(ctx)
+		}
+		return err
+	}
 	news, failed := m.poll(ctx, marker, pollWait)
 	if err := m.mutex.Lock(ctx); err != nil {
 		return err
@@ -289,7 +297,8 @@ func (v *View) affected(uids UIDSet, op Op, flags Flags, unchangedSince uint64) 
 }
 
 // change writes a record for each part of a set of UIDs, which it picks from the current view.
-func (m *Mailbox) change(ctx context.Context, pick func(*View) UIDSet, of func(UIDSet) record) (*View, error) {
+func (m *Mailbox) change(ctx context.Context, pick func(*View) UIDSet, of func(UIDSet) record) (*View,
+	error) {
 	if err := m.lockCurrent(ctx, false); err != nil {
 		return nil, err
 	}

@@ -62,8 +62,9 @@ type server struct {
 func New(env rt.Env, c Config) *Store {
 	c.MessageMax = cmp.Or(c.MessageMax, 50<<20)
 	c.KeepDeleted = max(cmp.Or(c.KeepDeleted, 7*24*time.Hour), skewMax)
-	return &Store{&server{env: env, config: c, tasks: rt.NewGroup(env, env.Background()), coders: env.NewPool(),
-		lock: env.NewLock(), addresses: map[string]cachedAddress{}, users: map[string]*user{}}}
+	return &Store{&server{env: env, config: c, tasks: rt.NewGroup(env, env.Background()),
+		coders: env.NewPool(), lock: env.NewLock(), addresses: map[string]cachedAddress{},
+		users: map[string]*user{}}}
 }
 
 // MessageMax returns the size of the longest message, in bytes.
@@ -74,7 +75,7 @@ func (s *Store) MessageMax() int64 { return s.config.MessageMax }
 func (s *Store) Run(ctx context.Context) error {
 	for s.env.Sleep(ctx, cacheFor/2) == nil {
 		accounts := s.dropIdle()
-		s.report("maintenance", rt.Each(ctx, s.env, "mail maintenance", 8, len(accounts),
+		s.report("maintenance", rt.Each(ctx, s.env, "mail maintenance", 32, len(accounts),
 			func(ctx context.Context, i int) error { return accounts[i].maintain(ctx) }))
 	}
 	s.tasks.Cancel()
@@ -125,6 +126,9 @@ func (s *server) start(ctx context.Context, f func(context.Context) error) (wait
 	g.Go("mail request", f)
 	return g.Wait
 }
+
+// nothing is the step of a caller that has none.
+func nothing(context.Context) error { return nil }
 
 // backOff waits a random time that grows with the attempt, so that two servers do not collide again. took is
 // the duration of the attempt. It fails if there were too many attempts.

@@ -23,7 +23,38 @@ func (m *Mailbox) poll(ctx context.Context, marker string, wait time.Duration) (
 	return news, err
 }
 
-// absorb takes the answer of a poll. The caller holds the mutex, here and in the rest of this file.
+// listed is the marker of a mailbox that is read whole each time, every listEvery while it is open. K2V
+// refuses to poll tens of thousands of recent rows while the node that wrote them is down.
+const (
+	listed    = "listed"
+	listEvery = 10 * time.Second
+)
+
+// fetch is poll from the mailbox's marker. The caller holds the mutex, here and in the rest of this file.
+func (m *Mailbox) fetch(ctx context.Context, wait time.Duration) (client.News, error) {
+	if m.marker != listed {
+		news, err := m.poll(ctx, m.marker, wait)
+		if !hasCode(err, "InvalidRequest") {
+			return news, err
+		}
+		m.marker, m.rows, m.shown, m.listUntil = listed, map[string]*row{}, false, m.env.Now()+recentFor
+	} else if m.env.Now() > m.listUntil {
+		return client.News{}, client.ErrMarkerExpired
+	}
+	if err := m.env.Sleep(ctx, wait/4); err != nil {
+		return client.News{}, err
+	}
+	pk := partitionOf(m.id)
+	rows, err := m.search(ctx, client.Search{PK: pk, End: pointerKey},
+		client.Search{PK: pk, Prefix: conditionalPrefix})
+	if err != nil {
+		return client.News{}, err
+	}
+	last, err := m.search(ctx, single(pk, pointerKey)) // its checkpoint has all that was deleted before
+	return client.News{Items: slices.Concat(append(rows, last...)...), Marker: listed}, err
+}
+
+// absorb takes the answer of a poll.
 //
 // Rows and pointer are not read atomically. So after a deletion, or a new pointer, one more poll must show
 // that nothing else has changed: the deleted rows may be in a checkpoint that this answer does not name.
@@ -53,7 +84,9 @@ func (m *Mailbox) absorb(ctx context.Context, news client.News) (err error) {
 			return err
 		}
 	}
-	m.confirmed = !news.More && p.ID == m.pointer.ID
+	if m.confirmed = !news.More && p.ID == m.pointer.ID; !m.confirmed && news.Marker == listed {
+		m.rows, m.shown = map[string]*row{}, false // a list has no deletions
+	}
 	m.marker, m.pointer, m.pointerToken = news.Marker, p, token
 	for _, item := range news.Items {
 		if valueOf(item) == nil {
@@ -65,7 +98,7 @@ func (m *Mailbox) absorb(ctx context.Context, news client.News) (err error) {
 	for _, r := range rows {
 		old := m.rows[r.key]
 		m.shown = m.shown && (r.Stamp == 0 || old != nil && old.Stamp == r.Stamp)
-		if top = max(top, r.last); old == nil || old.Stamp == 0 || r.Stamp != 0 {
+		if top = max(top, r.last); old == nil || r.Stamp != 0 || old.pending() && !r.pending() {
 			m.rows[r.key] = r
 		}
 	}
@@ -93,7 +126,7 @@ func (m *Mailbox) read(ctx context.Context, wait time.Duration) error {
 		})
 	}
 	m.confirmed = false
-	news, err := m.poll(ctx, m.marker, wait)
+	news, err := m.fetch(ctx, wait)
 	failed := loaded()
 	if errors.Is(err, client.ErrMarkerExpired) {
 		m.env.Sometimes("mail marker expired", true)

@@ -66,7 +66,8 @@ func firstTree(created int64) *tree {
 
 // normal returns a name with INBOX in upper case.
 func normal(name string) string {
-	if first, _, _ := strings.Cut(name, Separator); len(first) == len(Inbox) && strings.EqualFold(first, Inbox) {
+	if first, _, _ := strings.Cut(name, Separator); len(first) == len(Inbox) &&
+		strings.EqualFold(first, Inbox) {
 		return Inbox + name[len(first):]
 	}
 	return name

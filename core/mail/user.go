@@ -65,16 +65,13 @@ var errRemoved = errors.New("the user was removed a moment ago; try again in a m
 // readProfile reads the profile from the store. Errors: errRemoved.
 func (u *user) readProfile(ctx context.Context) (*profile, error) {
 	found, err := u.search(ctx, single(accountPartition, profileKey))
-	if err != nil && !u.lost(err) {
-		return nil, err
-	} else if err != nil {
+	if noBucket(err) {
 		return u.setProfile(nil)
+	} else if err != nil {
+		return nil, err
 	}
 	return u.setProfile(valueOf(found[0]...))
 }
-
-// lost reports whether an error says that the bucket is gone.
-func (u *user) lost(err error) bool { return hasCode(err, "NoSuchBucket") }
 
 // setProfile notes the present value of the profile. Errors: errRemoved.
 func (u *user) setProfile(value []byte) (*profile, error) {
@@ -132,7 +129,7 @@ func (u *user) destroy(ctx context.Context) error {
 		}
 		if hasCode(err, "BucketNotEmpty") && u.env.Sleep(ctx, time.Second) == nil {
 			return errCollision
-		} else if u.lost(err) {
+		} else if noBucket(err) {
 			return nil
 		}
 		return err
@@ -190,7 +187,8 @@ func (s *server) findDetailed(ctx context.Context, address string) (*user, error
 		return u, err
 	}
 	p, err := u.recentProfile(ctx)
-	if err == nil && !strings.EqualFold(p.Address, address) && !strings.EqualFold(p.Address, name+"@"+domain) {
+	if err == nil && !strings.EqualFold(p.Address, address) &&
+		!strings.EqualFold(p.Address, name+"@"+domain) {
 		err = fmt.Errorf("%w: %.100q; this server has only %s", ErrNoUser, address, p.Address)
 	}
 	return u, err
@@ -198,6 +196,6 @@ func (s *server) findDetailed(ctx context.Context, address string) (*user, error
 
 // Deliver adds a message, byte for byte, to INBOX. Errors: ErrTooBig, ErrQuota; see Reply.
 func (r *Recipient) Deliver(ctx context.Context, message []byte) error {
-	_, err := r.user.append(ctx, inboxID, []NewMessage{{Bytes: message}}, nil)
+	_, err := r.user.append(ctx, inboxID, []NewMessage{{Bytes: message}}, nothing)
 	return err
 }

@@ -1,0 +1,171 @@
+package mail_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/api/k2v/client"
+	"granary/core/mail"
+	"granary/core/rt"
+	"granary/sim/world"
+)
+
+// doer is a function that carries requests.
+type doer func(*http.Request) (*http.Response, error)
+
+func (d doer) Do(r *http.Request) (*http.Response, error) { return d(r) }
+
+// faulty returns a server at a site whose requests to K2V pass a function first. Its answer, if any, counts.
+func (s *scene) faulty(site int, before func(r *http.Request) *http.Response) *mail.Store {
+	c := s.MailConfig(s.Env, site, s.Key)
+	next := c.K2V.HTTP
+	c.K2V.HTTP = doer(func(r *http.Request) (*http.Response, error) {
+		if answer := before(r); answer != nil {
+			return answer, nil
+		}
+		return next.Do(r)
+	})
+	return s.RunMail(s.Env, c)
+}
+
+// paused returns a server whose nth write of a row with a prefix waits until resume is called.
+func (s *scene) paused(site int, prefix string, nth int) (store *mail.Store, resume func()) {
+	goOn := rt.NewFuture[struct{}](s.Env)
+	return s.faulty(site, func(r *http.Request) *http.Response {
+		if r.Method == "PUT" && strings.Contains(r.URL.Path, "/box/") &&
+			strings.HasPrefix(r.URL.Query().Get("sort_key"), prefix) {
+			if nth--; nth == 0 {
+				must(goOn.Get(s.ctx))
+			}
+		}
+		return nil
+	}), func() { goOn.Set(struct{}{}, nil) }
+}
+
+// beside runs f in a task of its own, with a lead, and returns what waits for it.
+func (s *scene) beside(lead time.Duration, f func() error) (wait func()) {
+	done := rt.NewFuture[struct{}](s.Env)
+	s.Env.Go("beside", func() { done.Set(struct{}{}, f()) })
+	s.sleep(lead)
+	return func() { must(done.Get(s.ctx)) }
+}
+
+// TestLateMessage: a client was told of UID 2 while UID 1 was pending. Message 1 then gets a new UID, once,
+// from servers that know nothing of that client.
+func TestLateMessage(t *testing.T) {
+	for _, checkpoint := range []bool{false, true} {
+		t.Run(map[bool]string{false: "rows", true: "checkpoint"}[checkpoint], func(t *testing.T) {
+			play(t, func(s *scene) {
+				slow, resume := s.paused(0, "m", 2)
+				delivered := s.beside(time.Second, func() error { return s.deliver(slow, "slow") })
+				check(s.deliver(s.Stores[1], "fast"))
+				first := s.login(1)
+				s.want("before", s.show(first, mail.Inbox), "2 fast")
+				m := s.open(first, mail.Inbox)
+				if m.Close(); checkpoint {
+					check(m.Checkpoint(s.ctx))
+				}
+				resume()
+				delivered()
+				a, b, shown := s.login(0), s.login(2), ""
+				other := s.beside(0, func() error { shown = s.show(b, mail.Inbox); return nil })
+				s.want("after", strings.Count(s.show(a, mail.Inbox), "slow"), 1)
+				other()
+				s.want("at both", shown, s.show(a, mail.Inbox))
+				s.want("its place", strings.HasPrefix(shown, "2 fast, "), true)
+			})
+		})
+	}
+}
+
+// TestLateChange: a client was told a MODSEQ while an older change was on its way. Another server gives the
+// message a greater one.
+func TestLateChange(t *testing.T) {
+	play(t, func(s *scene) {
+		slow, resume := s.paused(0, "c", 1)
+		a, b := must(slow.Login(s.ctx, world.MailAddress, world.MailPassword)), s.login(1)
+		s.add(a, mail.Inbox, "one", "two", "three")
+		here, there := s.open(a, mail.Inbox), s.open(b, mail.Inbox)
+		here.Close()
+		stored := s.beside(time.Second, func() error {
+			_, err := here.Store(s.ctx, uids(1, 1), mail.Add, mail.Flagged)
+			return err
+		})
+		told := must(there.Store(s.ctx, uids(2, 2), mail.Add, mail.Seen)).HighestModSeq
+		there.Close()
+		resume()
+		stored()
+		var changed []mail.Flags
+		for _, m := range s.open(s.login(2), mail.Inbox).View().Messages {
+			if m.ModSeq > told {
+				changed = append(changed, m.Flags)
+			}
+		}
+		s.want("changed since", changed, []mail.Flags{mail.Flagged})
+	})
+}
+
+// TestStoreIf: of three servers that change a message under one condition, one does.
+func TestStoreIf(t *testing.T) {
+	play(t, func(s *scene) {
+		s.add(s.login(0), mail.Inbox, "job")
+		boxes := []*mail.Mailbox{s.open(s.login(0), "INBOX"), s.open(s.login(1), "INBOX"),
+			s.open(s.login(2), "INBOX")}
+		since, won := boxes[0].View().HighestModSeq, 0
+		g := rt.NewGroup(s.Env, s.ctx)
+		for i, m := range boxes {
+			g.Go("store", func(ctx context.Context) error {
+				_, modified, err := m.StoreIf(ctx, uids(1, 1), mail.Add, mail.Flags("abc"[i:i+1]), since)
+				won += 1 - len(modified)
+				return err
+			})
+		}
+		check(g.Wait())
+		s.want("winners, and flags", []int{won, len(must(boxes[0].Sync(s.ctx)).Keywords)}, []int{1, 1})
+	})
+}
+
+// TestWithoutPolls: a mailbox that K2V refuses to poll is still read and followed, across checkpoints.
+func TestWithoutPolls(t *testing.T) {
+	play(t, func(s *scene) {
+		store := s.faulty(0, func(r *http.Request) *http.Response {
+			if !r.URL.Query().Has("poll_range") {
+				return nil
+			}
+			return &http.Response{StatusCode: 400,
+				Body: io.NopCloser(bytes.NewBufferString(`{"code":"InvalidRequest"}`))}
+		})
+		a, b := must(store.Login(s.ctx, world.MailAddress, world.MailPassword)), s.login(1)
+		here, there := s.open(a, mail.Inbox), s.open(b, mail.Inbox)
+		for _, op := range []mail.Op{mail.Add, mail.Remove, mail.Add} {
+			s.add(b, mail.Inbox, "x")
+			must(there.Sync(s.ctx))
+			must(there.Store(s.ctx, uids(1, 9), op, mail.Seen))
+			for range 2 {
+				s.sleep(11 * time.Second)
+				s.want("messages", here.View().Messages, there.View().Messages)
+				check(there.Checkpoint(s.ctx))
+			}
+		}
+	})
+}
+
+// TestStoreDown: without a quorum a delivery is deferred, and a login is not told that its password is wrong.
+func TestStoreDown(t *testing.T) {
+	play(t, func(s *scene) {
+		check(s.Net.Model().Isolate(s.Machines[1].Name))
+		err := s.deliver(s.Stores[1], "x")
+		code, _ := mail.Reply(err)
+		s.want("the reply", []any{code, errors.As(err, new(*client.Error))}, []any{451, true})
+		err = s.tryLogin(s.Stores[1], world.MailAddress, world.MailPassword)
+		s.want("the login", err != nil && !errors.Is(err, mail.ErrPassword), true)
+		check(s.deliver(s.Stores[0], "elsewhere"))
+		s.want("the other sites", s.show(s.login(2), mail.Inbox), "1 elsewhere")
+	})
+}

@@ -1,0 +1,81 @@
+package mail
+
+import (
+	"errors"
+	"reflect"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+func drawSet(t *rapid.T, name string) (set UIDSet, members []UID) {
+	var ranges []Range
+	for _, first := range rapid.SliceOfN(rapid.Uint32Range(1, 20), 0, 6).Draw(t, name) {
+		r := Range{First: UID(first), Last: UID(first + rapid.Uint32Range(0, 4).Draw(t, "length"))}
+		for ranges = append(ranges, r); r.First <= r.Last; r.First++ {
+			members = append(members, r.First)
+		}
+	}
+	return Union(ranges), members
+}
+
+// TestUIDSet: union and difference agree with those of plain lists, and give the shortest form.
+func TestUIDSet(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		a, inA := drawSet(t, "a")
+		b, inB := drawSet(t, "b")
+		var want UIDSet
+		for uid := range UID(30) {
+			if a.Has(uid) != slices.Contains(inA, uid) {
+				t.Fatalf("%v has %d: %v", a, uid, a.Has(uid))
+			} else if a.Has(uid) && !slices.Contains(inB, uid) {
+				want = want.Add(uid)
+			}
+		}
+		if got := without(a, b); !slices.Equal(got, want) {
+			t.Fatalf("%v without %v: %v, want %v", a, b, got, want)
+		}
+	})
+}
+
+func TestFlags(t *testing.T) {
+	flags := FlagsOf("work", `\SEEN`, "$Junk", `\answered`, "Work")
+	for got, want := range map[Flags]Flags{
+		flags:                                `\Answered \Seen $Junk work`,
+		flags.Apply(Add, `\Draft WORK`):      `\Answered \Seen \Draft $Junk work`,
+		flags.Apply(Remove, `\Seen $junk x`): `\Answered work`,
+		flags.Apply(Replace, ""):             "",
+	} {
+		if got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+// FuzzCheckpoint: a checkpoint is refused as damaged, or stays the same when it is stored again.
+//
+//fuzz:others
+func FuzzCheckpoint(f *testing.F) {
+	v := &View{UIDNext: 10, HighestModSeq: 99, forgotten: 3, conditional: 7,
+		Messages: []Message{{2, 100, 99, BlobID{1}, Seen, 5 << 12}, {9, 0, 4, BlobID{2}, "", -8}},
+		expunged: []Message{{1, 7, 50, BlobID{3}, Seen + " old", 0}}}
+	v.count()
+	seed, err := newCheckpoint(1, v, []foldedRow{{Key: "m9", Token: "t", Stamp: 4}}).encode()
+	if c, failed := decodeCheckpoint(1, seed); errors.Join(err, failed) != nil ||
+		!reflect.DeepEqual(c.view, v) {
+		f.Fatalf("%+v came back as %+v: %v, %v", v, c, err, failed)
+	}
+	f.Add(seed)
+	f.Fuzz(func(t *testing.T, data []byte) {
+		c, err := decodeCheckpoint(1, data)
+		if errors.Is(err, ErrDamaged) {
+			return
+		}
+		data, err = c.encode()
+		again, failed := decodeCheckpoint(1, data)
+		if errors.Join(err, failed) != nil || !reflect.DeepEqual(again.view, c.view) {
+			t.Fatalf("%+v came back as %+v: %v, %v", c.view, again, err, failed)
+		}
+	})
+}
