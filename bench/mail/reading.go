@@ -139,15 +139,15 @@ func (b *bench) store(c *client.IMAP, n int) error {
 }
 
 func (b *bench) list(ctx context.Context) error {
-	// One session creates the parent, so that the others do not race for it.
-	c, err := b.login(false, user(0), "CREATE list")
+	creates := make([]string, b.mailboxes)
+	for i := range creates {
+		creates[i] = fmt.Sprint("CREATE list/", i)
+	}
+	c, err := b.login(false, user(0), creates...)
 	if err != nil {
 		return err
 	}
 	err = b.inSessions(b.mailboxes, func(c *client.IMAP, i int) error {
-		if _, err := c.Do("CREATE list/%d", i); err != nil {
-			return err
-		}
 		return c.Append(fmt.Sprint("list/", i), message(i))
 	})
 	if err := errors.Join(err, c.Close(), b.forget(ctx)); err != nil {

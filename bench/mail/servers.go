@@ -47,7 +47,7 @@ func (p plan) start(ctx context.Context, setup string, d *dovecot.Server) (serve
 	case "dovecot":
 		return dovecotServer{d}, nil
 	case "one":
-		if g.Cluster, err = cluster.Init(ctx, o, 1); err != nil {
+		if g.Cluster, _, err = cluster.Dev(ctx, o); err != nil {
 			return nil, err
 		}
 	case "three":
