@@ -38,7 +38,7 @@ func (b *bench) inSessions(n int, job func(c *client.IMAP, i int) error) error {
 }
 
 func (b *bench) appendAndFetch(context.Context) error {
-	c, err := b.login(false, user(0), "CREATE small", "SELECT small")
+	c, err := b.login(false, user(0), "CREATE small", "CREATE other", "SELECT small")
 	if err != nil {
 		return err
 	}
@@ -57,14 +57,18 @@ func (b *bench) appendAndFetch(context.Context) error {
 		command := fmt.Sprintf("FETCH %d:%d (UID FLAGS ENVELOPE)", first, first+envelopes-1)
 		return timed(reader, command, "Message number", envelopes)
 	}
+	appendTo := func(mailbox string) func(int) (time.Duration, error) {
+		return func(i int) (time.Duration, error) {
+			text, began := message(i), time.Now()
+			err := c.Append(mailbox, text)
+			return time.Since(began), err
+		}
+	}
 	return errors.Join(
 		b.latency(row{"FETCH of 50 envelopes, first time, ms", "5", "110"}, coldSamples, fetch),
 		b.latency(row{"FETCH of 50 envelopes, again, ms", "", ""}, b.samples, fetch),
-		b.latency(row{"APPEND, ms", "10", "330"}, b.samples, func(i int) (time.Duration, error) {
-			text, began := message(-1-i), time.Now()
-			err := c.Append("small", text)
-			return time.Since(began), err
-		}))
+		b.latency(row{"APPEND to the selected mailbox, ms", "10", "330"}, b.samples, appendTo("small")),
+		b.latency(row{"APPEND to another mailbox, ms", "10", "330"}, b.samples, appendTo("other")))
 }
 
 // fill makes the large mailbox of copies of 100 messages. It copies at most 10,000 at a time.

@@ -42,6 +42,7 @@ greatest, of %d samples.
 * FETCH and IDLE are at another node than APPEND and LMTP, if there is one; else the first FETCH finds what
   APPEND left in memory. Dovecot delays IDLE's news on purpose.
 * Deliveries come over %d connections to one node, for %d users and %v. CPU is that of all server processes.
+  Between sites each connection waits for round trips, so their number limits the rate.
 * Memory is what each of %d connections adds: granary's heap and stacks without garbage, and the anonymous
   pages of Dovecot's processes, which do not hibernate. Kernel memory is not counted.
 
