@@ -121,12 +121,10 @@ func (c *imapConn) StartTLS(ctx context.Context) error {
 	return conn.HandshakeContext(ctx)
 }
 
-// Compress implements imap.Conn. Some clients end a command by zlib's partial flush, at which the standard
-// library's decompressor would go on waiting.
+// Compress implements imap.Conn.
 func (c *imapConn) Compress(ahead []byte) {
 	c.compressed = true
-	c.in = flate.NewReaderOpts(io.MultiReader(bytes.NewReader(bytes.Clone(ahead)), c.conn),
-		flate.WithPartialBlock())
+	c.in = newInflater(io.MultiReader(bytes.NewReader(bytes.Clone(ahead)), c.conn))
 }
 
 // compressors are shared by all connections, since one takes most of a megabyte.
