@@ -27,6 +27,7 @@
 //   - INTERNALDATE keeps the zone that APPEND gave it.
 //   - FETCH and SEARCH tell of changes before their results, not after them.
 //   - A conditional STORE tells the state of each of its messages, also of those that it left.
+//   - A mailbox name in UTF-8 is understood before the client has enabled that.
 //   - STORE after EXAMINE is refused, not ignored.
 //   - A session that deletes its own mailbox goes on, with none selected.
 //   - SELECT tells the first unseen message only if that is among the first 1,000.

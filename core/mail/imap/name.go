@@ -58,7 +58,11 @@ func decodeName(text string) (string, bool) {
 func (p *parser) mailbox() string {
 	name := p.astring()
 	ok := utf8.ValidString(name)
-	if !p.enabled.has(utf8Names) {
+	switch {
+	case p.enabled.has(utf8Names):
+	case strings.ContainsFunc(name, func(r rune) bool { return r >= utf8.RuneSelf }):
+		name = strings.ReplaceAll(name, "&-", "&") // Some clients send UTF-8 as soon as it is offered.
+	default:
 		name, ok = decodeName(name)
 	}
 	if !ok {

@@ -2,7 +2,9 @@ package imap_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
+	"math/rand/v2"
 	"regexp"
 	"strings"
 	"testing"
@@ -40,40 +42,50 @@ func checkGrammar(text string) error {
 	return nil
 }
 
-// Whatever a user sends, the session does not crash, and its responses are well formed. Inputs share a world,
-// since a new one takes as long as many of them.
-//
-//fuzz:others
-func FuzzSession(f *testing.F) {
-	for _, sample := range imap.Samples {
-		f.Add("a " + sample + "\r\n")
+var mixtures = flag.Int("mixtures", 200, "random commands of TestResponsesAreWellFormed in each mode")
+
+// pieces divides a command into its words and signs.
+var pieces = regexp.MustCompile(`\{\d+\+?\}\r\n.?|[\w.]+|(?s:.)`)
+
+// mixture returns a sample of which a few pieces come from other samples, or are at the edge of a range.
+func mixture(r *rand.Rand) string {
+	draw := func() []string { return pieces.FindAllString(imap.Samples[r.IntN(len(imap.Samples))], -1) }
+	edges := []string{"", "0", "2", "*", "$", "4294967295", "9223372036854775807", `"\""`, "{1+}\r\n\n", "ä"}
+	command := draw()
+	for range r.IntN(3) {
+		other := append(draw(), edges...)
+		command[r.IntN(len(command))] = other[r.IntN(len(other))]
 	}
-	f.Add("a ENABLE QRESYNC UIDONLY\r\nb UID STORE 1:* +FLAGS \\Deleted\r\nc EXPUNGE\r\nd IDLE\r\nDONE\r\n")
+	return strings.Join(command, "")
+}
+
+// Whatever a user sends, the session does not crash, and its responses are well formed. A world is too slow
+// for Go's fuzzer: some twenty inputs a second.
+func TestResponsesAreWellFormed(t *testing.T) {
 	const message = "Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\r\none\r\n--b\r\n" +
 		"Content-Type: message/rfc822\r\n\r\nTo: a@b\r\n\r\ntwo\r\n--b--\r\n"
-	var c *cluster
-	inputs := 0
-	f.Cleanup(func() {
-		if c != nil {
-			c.Close()
-		}
-	})
-	f.Fuzz(func(t *testing.T, input string) {
-		if inputs++; inputs%200 == 1 {
-			if c != nil {
-				c.Close()
-			}
-			c = openCluster(t)
-		}
-		c.do(t, func(ctx context.Context) {
-			a := c.login(ctx, 0)
-			if strings.Contains(a.ask("SELECT INBOX"), "* 0 EXISTS") {
+	r := rand.New(rand.NewPCG(1, 1))
+	c := newCluster(t)
+	for _, mode := range []string{"X", "QRESYNC", "IMAP4rev2 UIDONLY"} {
+		for range *mixtures / 100 {
+			c.do(t, func(ctx context.Context) {
+				a := c.login(ctx, 0)
 				a.ask("APPEND INBOX " + literal(message) + " " + literal("a") + " " + literal(message))
-			}
-			a.send(input)
-			if err := checkGrammar(a.received()); err != nil {
-				t.Error(err)
-			}
-		})
-	})
+				a.send("t ENABLE " + mode + "\r\nt SELECT INBOX\r\n")
+				for range 100 {
+					command := mixture(r)
+					if strings.Contains(command, "LOGOUT") {
+						continue
+					}
+					got := a.ask(command)
+					if err := checkGrammar(got); err != nil {
+						t.Errorf("%q: %v", command, err)
+					}
+					if strings.Contains(got, "No mailbox is selected") {
+						a.ask("SELECT INBOX")
+					}
+				}
+			})
+		}
+	}
 }
