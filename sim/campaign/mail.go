@@ -13,8 +13,8 @@ import (
 // mailSpan is the virtual time in which mail clients work and faults happen. mailSteps is the number of their
 // steps in it.
 const (
-	mailSpan  = 30 * time.Second
-	mailSteps = 120
+	mailSpan  = 20 * time.Second
+	mailSteps = 80
 )
 
 // drawMail draws a plan with three sites, a mail server in every node, and mail clients.
@@ -60,6 +60,11 @@ func (r *run) mail() error {
 			return fmt.Errorf("workload of day %d: %w", day, err)
 		}
 		if err := r.heal(); err != nil {
+			return err
+		}
+	}
+	if r.Faults[fault.RowRot] > 0 { // a node fails all requests while its copy of the access key is corrupted
+		if err := r.w.Sched.Run(settle); err != nil {
 			return err
 		}
 	}

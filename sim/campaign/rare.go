@@ -69,6 +69,8 @@ var Rare = []string{
 var RareInMail = []string{
 	"a conditional change of flags was refused",
 	"a mail server crashed at a request",
+	"a poll of a mail server was refused",
+	"a poll showed deletions without their checkpoint",
 	"mail UIDs skipped",
 	"mail blob not ready for its claim",
 	"mail blob swept",

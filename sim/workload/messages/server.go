@@ -1,17 +1,10 @@
 package messages
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"io"
-	"net/http"
-	"time"
 
 	"granary/core/mail"
-	"granary/core/outbound"
-	"granary/core/rt"
 	"granary/sim/sched"
 )
 
@@ -48,92 +41,4 @@ func (r *Run) start(node int) *server {
 		}
 	})
 	return s
-}
-
-// link is the way from a mail server to its node. Faults of the cluster seldom fall between two steps of a
-// protocol. So the link adds faults to single requests.
-type link struct {
-	run  *Run
-	from *server
-	to   outbound.Client
-}
-
-// errLink is the error of a request that a link has failed.
-var errLink = errors.New("the request failed on purpose")
-
-// delayMax bounds the delay of a request. It is more than servers wait for each other.
-const delayMax = 8 * time.Second
-
-// The faults of a request.
-const (
-	crashBefore = iota
-	crashAfter
-	loseRequest
-	loseAnswer
-	failEarly // the server gets an error at once, but the request arrives later
-	delayAnswer
-	delayRequest // and all numbers up to faultKinds
-	faultKinds   = delayRequest + 4
-	noFault      = faultKinds
-)
-
-// draw returns the fault of a request, and a delay. Writes have more faults, since they leave traces.
-func (l link) draw(r *http.Request) (fault int, delay time.Duration) {
-	random, rate := l.from.env.Rand("mail link"), l.run.Faults
-	if r.Method == http.MethodPut {
-		rate *= 4
-	}
-	if l.run.healed || random.IntN(1000) >= rate {
-		return noFault, 0
-	}
-	return min(random.IntN(faultKinds), delayRequest), time.Duration(random.Int64N(int64(delayMax)))
-}
-
-// Do implements client.Doer and outbound.Client.
-func (l link) Do(r *http.Request) (answer *http.Response, err error) {
-	if r, err = buffered(r); err != nil {
-		return nil, err
-	}
-	env := l.from.env
-	fault, delay := l.draw(r)
-	env.Sometimes("a mail server crashed at a request", fault == crashBefore || fault == crashAfter)
-	switch fault {
-	case crashBefore:
-		l.from.crash()
-	case loseRequest:
-		return nil, errLink
-	case failEarly:
-		env.Go("late request", func() {
-			_ = env.Sleep(rt.Forever, delay)
-			_, _ = l.to.Do(r.WithContext(env.Background())) // nobody waits for the answer
-		})
-		return nil, errLink
-	case delayRequest:
-		_ = env.Sleep(r.Context(), delay) // the request fails if its context has ended
-	}
-	if err = l.from.life.Err(); err == nil {
-		answer, err = l.to.Do(r)
-	}
-	switch fault {
-	case crashAfter:
-		l.from.crash()
-	case loseAnswer:
-		return nil, errLink
-	case delayAnswer:
-		err = cmp.Or(err, env.Sleep(r.Context(), delay))
-	}
-	if err = cmp.Or(err, l.from.life.Err()); err != nil {
-		return nil, err
-	}
-	return answer, nil
-}
-
-// buffered returns a request that needs nothing of its sender any more.
-func buffered(r *http.Request) (*http.Request, error) {
-	defer r.Body.Close()
-	body, err := io.ReadAll(r.Body)
-	if r = r.WithContext(r.Context()); len(body) > 0 {
-		r.Body = io.NopCloser(bytes.NewReader(body))
-	}
-	return r, err
 }
