@@ -77,13 +77,14 @@ func (a *authority) check(t *testing.T, d *Daemon) *x509.CertPool {
 
 // TestACME: the first browser of a site gets a certificate, whichever node it asks and whichever the
 // authority checks. Browsers that ask all nodes at once get the same certificate. A name that is no site gets
-// none.
+// none. A mail client gets that of the mail server, even if it asks for no name.
 func TestACME(t *testing.T) {
 	a := newAuthority(t)
 	ds := trio(t, func(_ int, c *config.Config) {
 		c.Web = config.Web{Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Domains: []string{"web.example"},
 			TLSCert: config.ACME}
 		c.ACME = config.Authority{Email: "me@web.example", Directory: a.URL + wfe.DirectoryPath, Root: a.root}
+		c.Mail.Host, c.Mail.IMAPSListen, c.Mail.TLSCert = "mail.example", "127.0.0.1:0", config.ACME
 	})
 	trust := a.check(t, ds[2])
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
@@ -142,5 +143,14 @@ func TestACME(t *testing.T) {
 	}
 	if _, err := visit(ds[1], "private.web.example"); err == nil {
 		t.Error("a bucket that is no site has a certificate")
+	}
+	nameless := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}}
+	c, err := nameless.DialContext(ctx, "tcp", ds[2].Mail().Listen[config.IMAPS])
+	if err != nil {
+		t.Fatalf("mail: %v", err)
+	}
+	defer c.Close()
+	if err := c.(*tls.Conn).ConnectionState().PeerCertificates[0].VerifyHostname("mail.example"); err != nil {
+		t.Error(err)
 	}
 }

@@ -95,8 +95,8 @@ mail() {
 	local tools='
 		await() { for _ in {1..60}; do ! "$@" || return 0; sleep 1; done; false; }
 		logged() { journalctl --no-pager | grep "$1"; }
-		has() { curl -sS --cacert /etc/cert -u alice@example.org:secret "imaps://mail.example.org/INBOX?SUBJECT%20$1" |
-			grep "SEARCH [0-9]"; }
+		as_alice() { curl -sS --cacert /etc/cert -u alice@example.org:secret "$@"; }
+		has() { as_alice "imaps://mail.example.org/INBOX?SUBJECT%20$1" | grep "SEARCH [0-9]"; }
 		from_outside() { swaks --silent 2 --server 10.9.0.8 --from bob@example.net --to "$1" --h-Subject "$2"; }
 	'
 	on post '
@@ -111,8 +111,8 @@ mail() {
 	on post "$tools"'
 		from_outside alice@example.org first; await has first
 		{ from_outside nobody@example.org none || true; } | grep " 550 "
-		swaks --silent 2 --tls-on-connect --server mail.example.org:465 --auth --auth-user alice@example.org \
-			--auth-password secret --from alice@example.org --to alice@example.org,root@localhost --h-Subject sent
+		printf "From: alice@example.org\nSubject: sent\n\ntext\n" | as_alice smtps://mail.example.org --crlf -T - \
+			--mail-from alice@example.org --mail-rcpt alice@example.org --mail-rcpt root@localhost
 		await has sent; await grep "^Subject: sent" /var/mail/root
 		systemctl stop granary
 		granary server --data /tmp/alone --set mail.lmtp_listen=127.0.0.1:2424 &>/dev/null & # in no cluster
