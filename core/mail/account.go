@@ -156,7 +156,8 @@ type NewMessage struct {
 // Append adds messages to a mailbox, and returns their UIDs, ascending. An open Mailbox shows them after its
 // next Sync at the latest. Up to 10,000 come all at once or not at all.
 //
-// Errors: ErrNoMailbox, ErrTooBig, ErrQuota, ErrLimit. Cost: three round trips.
+// Errors: ErrNoMailbox, ErrTooBig, ErrQuota, ErrLimit. Cost: three round trips; four if another server
+// has added the last message.
 func (a *Account) Append(ctx context.Context, name string, list ...NewMessage) (info Info, uids []UID,
 	err error) {
 	info, err = a.resolve(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {

@@ -117,7 +117,8 @@ func (c *campaign) fuzz(ctx context.Context, t *target) error {
 	turn := min(c.turn, max(10*time.Second, t.goal()*time.Duration(c.times)-t.spent))
 	found := filepath.Join(c.cache, "granary", t.folder)
 	cmd := command(ctx, t.folder, binary, "-test.run", "^$", "-test.fuzz", t.pattern(), "-test.parallel", "1",
-		"-test.fuzztime", turn.String(), "-test.fuzzcachedir", found)
+		"-test.fuzztime", turn.String(), "-test.fuzzcachedir", found,
+		"-test.fuzzminimizetime", "100x") // else Go spends up to a minute on shrinking each new input
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState != nil { // with its worker
