@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/core/api/k2v/client"
@@ -50,7 +51,7 @@ type checkpointHeader struct {
 type foldedRow struct {
 	_     struct{} `cbor:",toarray"`
 	Key   string
-	Token client.Token // empty: the row stays, since it has the greatest UID
+	Token client.Token // empty: the row stays; see deletable
 	Stamp uint64
 }
 
@@ -165,13 +166,22 @@ func (m *Mailbox) fold() *checkpoint {
 	for _, key := range slices.Sorted(maps.Keys(m.rows)) {
 		switch r := m.rows[key]; {
 		case r.pending() && m.env.Wall().Sub(time.Unix(r.Since, 0)) < claimMax:
-		case r.last < v.UIDNext-1 || !r.isClaim():
+		case m.deletable(r, v.UIDNext):
 			list = append(list, foldedRow{Key: key, Token: r.token, Stamp: r.Stamp})
 		case r.Stamp != 0:
 			list = append(list, foldedRow{Key: key, Stamp: r.Stamp})
 		}
 	}
 	return newCheckpoint(m.env.Rand("mail").Uint64()|1, &v, list)
+}
+
+// deletable reports whether a row may go once a checkpoint has it. The last claim tells the next UID. A
+// recent conditional change keeps its key taken, since another write of that key may be on its way.
+func (s *server) deletable(r *row, next UID) bool {
+	if strings.HasPrefix(r.key, conditionalPrefix) {
+		return r.Stamp < stampAt(s.env.Wall().Add(-skewMax))
+	}
+	return !r.isClaim() || r.last < next-1
 }
 
 // checkpoint replaces the rows by a new checkpoint, unless another server is faster. It stores the object,

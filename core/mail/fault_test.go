@@ -131,6 +131,29 @@ func TestStoreIf(t *testing.T) {
 	})
 }
 
+// TestLateStoreIf: a conditional change is on its way while another one takes its key, and a checkpoint takes
+// that one. The late one must still fail. Mail seed 23 found it.
+func TestLateStoreIf(t *testing.T) {
+	play(t, func(s *scene) {
+		slow, resume := s.paused(0, "u", 1)
+		a, b := must(slow.Login(s.ctx, world.MailAddress, world.MailPassword)), s.login(1)
+		s.add(b, mail.Inbox, "job")
+		here, there := s.open(a, mail.Inbox), s.open(b, mail.Inbox)
+		since := here.View().HighestModSeq
+		var modified mail.UIDSet
+		stored := s.beside(time.Second, func() (err error) {
+			_, modified, err = here.StoreIf(s.ctx, uids(1, 1), mail.Add, "late", since)
+			return err
+		})
+		second(there.StoreIf(s.ctx, uids(1, 1), mail.Add, "first", since))
+		check(there.Checkpoint(s.ctx))
+		resume()
+		stored()
+		s.want("modified", modified.String(), "1")
+		s.want("keywords", must(there.Sync(s.ctx)).Keywords, []string{"first"})
+	})
+}
+
 // TestWithoutPolls: a mailbox that K2V refuses to poll is still read and followed, across checkpoints.
 func TestWithoutPolls(t *testing.T) {
 	play(t, func(s *scene) {
