@@ -19,6 +19,8 @@ type Account struct {
 	address string
 	created int64
 	hashKey []byte
+	// treeMutex lets the sessions of a server change the tree in turn, so that they do not collide.
+	treeMutex *rt.Mutex
 
 	// The server's lock guards the rest.
 	sessions     int
@@ -37,7 +39,8 @@ type Account struct {
 func newAccount(u *user, p *profile) *Account {
 	return &Account{user: u, address: p.Address, created: p.Created, hashKey: u.env.Secret(keySize),
 		passwords: map[string]cipher.AEAD{}, wrapped: map[string][]byte{}, ciphers: map[keyID]cipher.AEAD{},
-		boxes: map[MailboxID]*Mailbox{}, summaries: map[BlobID]*Summary{}, recount: true}
+		boxes: map[MailboxID]*Mailbox{}, summaries: map[BlobID]*Summary{}, recount: true,
+		treeMutex: rt.NewMutex(u.env)}
 }
 
 // Close ends what one Login began.

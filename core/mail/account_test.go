@@ -132,6 +132,17 @@ func TestTree(t *testing.T) {
 	})
 }
 
+// TestManyCreations: the sessions of one server do not use up each other's attempts.
+func TestManyCreations(t *testing.T) {
+	play(t, func(s *scene) {
+		a := s.login(0)
+		check(rt.Each(s.ctx, s.Env, "create", 50, 50, func(ctx context.Context, i int) error {
+			_, err := a.Create(ctx, fmt.Sprint(i), "")
+			return err
+		}))
+	})
+}
+
 // TestLimits: quota, size and keywords are refused, and there is room again after an expunge.
 func TestLimits(t *testing.T) {
 	play(t, func(s *scene) {

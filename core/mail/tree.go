@@ -194,6 +194,10 @@ func (a *Account) readTree(ctx context.Context) (*tree, error) {
 
 // changeTree changes the tree atomically. Cost: four round trips.
 func (a *Account) changeTree(ctx context.Context, change func(*tree) error) error {
+	if err := a.treeMutex.Lock(ctx); err != nil {
+		return err
+	}
+	defer a.treeMutex.Unlock()
 	var value client.Value
 	err := a.update(ctx, accountPartition, treeKey, func(old []byte) ([]byte, error) {
 		t, err := a.decodeTree(ctx, old)
