@@ -14,12 +14,12 @@ import (
 // balancer is a TCP proxy in front of the sites. It gives each new connection to the next node, and it
 // injects a fault in the middle of the traffic.
 type balancer struct {
-	*sites
+	sites
 
 	mu     sync.Mutex
 	plan   plan
 	next   int   // the node of the next connection
-	writes int   // of clients, since the plan was set
+	writes int   // in both directions, since the plan was set
 	err    error // of the fault
 }
 
@@ -27,7 +27,7 @@ type balancer struct {
 type plan struct {
 	node  int
 	fault fault
-	after int  // writes of clients before the fault
+	after int  // writes before the fault
 	stay  bool // clients use this node until the fault; otherwise they avoid it all along
 }
 
@@ -53,26 +53,30 @@ func (b *balancer) listen(ctx context.Context, address string) (string, error) {
 // forward copies in both directions until one side closes.
 func (b *balancer) forward(ctx context.Context, client net.Conn, address string) {
 	defer client.Close()
-	server, err := b.dial(b.choose(), address)
+	server, err := b.Dial(b.choose(), address)
 	if err != nil {
 		fmt.Fprintf(client, "* BYE balancer: %v\r\n", err)
 		return
 	}
 	defer server.Close()
 	go func() {
-		defer server.(*net.TCPConn).CloseWrite()
-		for buffer := make([]byte, 32<<10); ; {
-			n, err := client.Read(buffer)
-			if err != nil {
-				return
-			}
-			b.count(ctx)
-			if _, err := server.Write(buffer[:n]); err != nil {
-				return
-			}
-		}
+		io.Copy(counted{server, b, ctx}, client)
+		server.(*net.TCPConn).CloseWrite()
 	}()
-	io.Copy(client, server) // the client reports what goes wrong
+	io.Copy(counted{client, b, ctx}, server) // the client reports what goes wrong
+}
+
+// counted lets the balancer count the writes to a connection.
+type counted struct {
+	to  io.Writer
+	by  *balancer
+	ctx context.Context
+}
+
+// Write implements io.Writer.
+func (c counted) Write(p []byte) (int, error) {
+	c.by.count(c.ctx)
+	return c.to.Write(p)
 }
 
 // choose returns the node for a new connection.
@@ -91,7 +95,7 @@ func (b *balancer) choose() int {
 	}
 }
 
-// count counts a write of a client, and injects the fault when it is due.
+// count counts a write, and injects the fault when it is due.
 func (b *balancer) count(ctx context.Context) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -111,7 +115,7 @@ func (b *balancer) during(ctx context.Context, p plan, use func() error) error {
 	defer b.mu.Unlock()
 	b.plan = plan{}
 	if err == nil && b.writes < p.after {
-		err = fmt.Errorf("the fault was due after %d writes of the client, but it made %d", p.after, b.writes)
+		err = fmt.Errorf("the fault was due after %d writes, but there were %d", p.after, b.writes)
 	}
 	return errors.Join(err, b.err, b.heal(ctx))
 }

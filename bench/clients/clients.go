@@ -52,8 +52,8 @@ var vaults = []vault{
 // mailClients read and change mail.
 var mailClients = []mailClient{
 	{"mbsync", "mail", "`SSLType STARTTLS`, `Sync All`, `Expunge Both`, `CopyArrivalDate yes`",
-		[]string{"seed", "look", "change", "meddle", "resync", "push_failover", "pull", "state"}},
-	{"offlineimap3", "mail", "`starttls = yes`, `maxconnections = 3`, `idlefolders`", daily},
+		[]string{"seed", "look", "change", "meddle", "resync", "failover", "pull", "state"}},
+	{"offlineimap3", "mail", "`starttls = yes`, `ssl_version = tls1_2`, `maxconnections = 3`, `idlefolders`", daily},
 	{"mutt", "mail", "`imap_idle`, `imap_qresync`, `imap_deflate`, `header_cache`", daily},
 	{"aerc", "mail", "`source = imap://`", daily},
 	{"curl", "mail", "`--ssl-reqd`", []string{"seed", "look", "change", "meddle", "resync", "state"}},
@@ -62,7 +62,7 @@ var mailClients = []mailClient{
 	{"go-imap", "go-imap", "`DialStartTLS`, `IMAP4rev2` if offered, `CONDSTORE`, pipelining", daily},
 	{"imapflow", "imapflow", "`doSTARTTLS`, `qresync`, `COMPRESS`", daily},
 	{"transcript", "mail", "commands as they are on the wire", []string{"seed", "login", "mailboxes", "fetch",
-		"search", "store", "append", "modseq", "sessions", "syntax", "state"}},
+		"search", "store", "append", "modseq", "sessions", "state", "syntax"}},
 }
 
 // daily are the steps of most mail clients.

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -29,11 +28,8 @@ const (
 	mailPassword = "correct-horse-battery"
 )
 
-// When a fault happens, in writes of the client: shortly after the login, or in the middle of a transfer.
-const (
-	afterLogin  = 8
-	midTransfer = 100
-)
+// afterLogin is a number of writes of client and server, after which a session with STARTTLS is under way.
+const afterLogin = 14
 
 // oracleSettings give Dovecot the mailboxes of a new user of granary, and the same quota.
 const oracleSettings = `mail_location = sdbox:~/:NO-NOSELECT
@@ -134,7 +130,7 @@ func (m *mailClient) onSites(ctx context.Context, s *scene, oracle *dovecot.Serv
 	if err != nil {
 		return "", err
 	}
-	defer func() { err = errors.Join(err, store.close()) }()
+	defer func() { err = errors.Join(err, store.Close()) }()
 	b := &balancer{sites: store}
 	imap, errIMAP := b.listen(ctx, imapAddress)
 	lmtp, errLMTP := b.listen(ctx, lmtpAddress)
@@ -144,7 +140,7 @@ func (m *mailClient) onSites(ctx context.Context, s *scene, oracle *dovecot.Serv
 		return "", err
 	}
 	return m.play(ctx, w, func(i int, step func() error) error {
-		p := m.plan(i)
+		p := m.plan(i, s.count)
 		if p.fault != noFault {
 			fmt.Printf("%16s%s is %s\n", "", store.Nodes[p.node].Name, p.fault)
 		}
@@ -153,12 +149,12 @@ func (m *mailClient) onSites(ctx context.Context, s *scene, oracle *dovecot.Serv
 }
 
 // plan returns the fault of a step. Nodes take turns, and so do kills and cuts.
-func (m *mailClient) plan(step int) plan {
-	switch name := m.steps[step]; {
-	case slices.Contains([]string{"seed", "state"}, name):
+func (m *mailClient) plan(step, messages int) plan {
+	switch m.steps[step] {
+	case "seed", "state":
 		return plan{}
-	case strings.HasSuffix(name, "_failover"):
-		return plan{node: step % 3, fault: killed, after: midTransfer, stay: true}
+	case "failover":
+		return plan{node: step % 3, fault: killed, after: messages / 2, stay: true}
 	}
 	return plan{node: step % 3, fault: []fault{cutOff, killed}[step%2], after: afterLogin}
 }

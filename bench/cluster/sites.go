@@ -20,7 +20,7 @@ type Sites struct {
 	*Cluster
 	Network *wan.Network
 
-	stop context.CancelFunc // of the network's control socket
+	stop context.CancelCauseFunc // of the network's control socket
 }
 
 // networks counts the networks of this process, whose names must differ.
@@ -34,17 +34,21 @@ func OnSites(ctx context.Context, o Options, wanBinary string, t netsim.Topology
 		return nil, err
 	}
 	name := fmt.Sprint("sites-", os.Getpid(), "-", networks.Add(1))
-	serving, stop := context.WithCancel(ctx)
-	go wan.Serve(serving, name, network) // if it fails, the nodes do not start
+	serving, stop := context.WithCancelCause(ctx)
+	go func() { stop(wan.Serve(serving, name, network)) }()
 	var places []Place
 	for _, p := range network.Places() {
 		places = append(places, Place{Name: p.Name, Zone: p.Zone, S3: "127.0.0.1:3900",
 			Peers:  net.JoinHostPort(p.Addr.String(), "3901"),
 			Prefix: []string{wanBinary, "exec", "-name", name, p.Name, "--"}})
 	}
-	c, err := At(ctx, o, places)
+	var c *Cluster
+	err = Poll(serving, awaitEvery, func() error { _, err := wan.Connect(name); return err })
+	if err == nil {
+		c, err = At(ctx, o, places)
+	}
 	if err != nil {
-		stop()
+		stop(nil)
 		return nil, errors.Join(err, network.Close())
 	}
 	return &Sites{Cluster: c, Network: network, stop: stop}, nil
@@ -62,6 +66,6 @@ func (s *Sites) Dial(node int, address string) (conn net.Conn, err error) {
 // Close kills the nodes and ends the network.
 func (s *Sites) Close() error {
 	err := s.Cluster.Close()
-	s.stop()
+	s.stop(nil)
 	return errors.Join(err, s.Network.Close())
 }

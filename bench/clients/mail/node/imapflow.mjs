@@ -31,6 +31,7 @@ const steps = {
   },
 
   async change (imap) {
+    await imap.mailboxCreate('Projects')
     await imap.mailboxCreate(['Projects', 'Pont-Évêque'])
     const draft = 'Subject: A draft\r\n\r\nNot ready.\r\n'
     show('appended', (await imap.append('Projects/Pont-Évêque', draft, ['\\Draft'], new Date('2025-03-01'))).uid)

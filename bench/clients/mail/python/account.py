@@ -89,8 +89,9 @@ def state():
     assert views[0] == views[1] == views[2], f"the nodes disagree: {views}"
     for name, validity in recall("seeded").items():
         assert views[0][f'"{name}"'][0] == validity, f"UIDVALIDITY of {name} has changed"
-    for name, (_, content) in sorted(views[0].items()):
-        show("state of " + name, *sorted(content.values()))
+    show("mailboxes at the end", *sorted(views[0]))
+    show("messages at the end",
+         *sorted(f"{name} {line}" for name, (_, content) in views[0].items() for line in content.values()))
 
 
 def everything():

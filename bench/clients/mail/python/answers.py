@@ -58,8 +58,8 @@ def pairs(items):
 
 def code(data):
     match parse(data)[0]:
-        case ["CAPABILITY", *_]:
-            return "CAPABILITY"
+        case [] | ["CAPABILITY" | "MAILBOXID" | "CLIENTBUG", *_]:
+            return ""
         case ["UIDVALIDITY" | "HIGHESTMODSEQ" | "APPENDUID" | "COPYUID" as word, _, *rest]:
             return " ".join([word, "N", *rest])
         case ["PERMANENTFLAGS", items]:
@@ -73,7 +73,9 @@ def lines(answer):
         return ["+"]
     if status := STATUS.match(answer):
         head = status[1].decode() + " " + status[2].decode()
-        return [f"{head} [{code(status[3])}]"] if status[3] else [] if head == "* OK" else [head]
+        if rest := code(status[3] or b""):
+            return [f"{head} [{rest}]"]
+        return [] if head == "* OK" else [head]
     match parse(answer)[0][1:]:
         case [_, "RECENT"]:
             return []
@@ -116,7 +118,7 @@ def descending(found):
 def normal(command, answers):
     found = descending([line for answer in answers for line in lines(answer)])
     if ";;" in command:  # a server may work on several at once
-        found.sort(key=lambda line: line.startswith("t"))
+        found.sort(key=lambda line: line.split()[0])
     if re.search(r"\b(SELECT|EXAMINE|LIST|LSUB)\b", command, re.I) and ";;" not in command:
         return sorted(found)
     return [line for line in found if not line.startswith(("* FLAGS", "* OK [PERMANENTFLAGS"))]

@@ -3,6 +3,7 @@
 A line of such a file is a command without its tag. Empty lines and those after # are comments.
 
     B: COMMAND       sends it on a second connection, which reaches another node; the default is A
+    ~ COMMAND        compares only how it ends
     COMMAND ;; NEXT  sends both before it reads an answer
     ... <<TEXT>>     is a literal, and <<+TEXT>> one that does not wait; TEXT may have \\r, \\n and \\xHH
     COMMAND => LINE  answers the request to continue with LINE
@@ -15,7 +16,7 @@ $USER, $PASSWORD and $PLAIN are the credentials. $VALIDITY is the last UIDVALIDI
 
 The normal form leaves out what the protocol leaves to the server: text for people, the form of strings, the
 case of keywords, the order of items, flags and expunges, and the values of MODSEQ and UIDVALIDITY. It also leaves out
-\\Recent, and the lists of permitted flags outside SELECT.
+\\Recent, the lists of permitted flags outside SELECT, and the codes CAPABILITY, MAILBOXID and CLIENTBUG.
 """
 
 import base64
@@ -106,6 +107,8 @@ class Connection:
         match text.split():
             case ["!deliver"]:
                 deliver("Delivered meanwhile")
+            case ["~", *_]:
+                return self.send(text[2:])[-1:]
             case ["!mark"]:
                 values["MARK"] = values["HIGHEST"]
             case ["!await", word]:

@@ -38,6 +38,7 @@ def look():
 
 def change():
     with connect() as imap:
+        ok(imap.create("Projects"))
         ok(imap.create("Projects/Bridge"))
         ok(imap.append("Projects/Bridge", "\\Draft", 1740000000, messages.message("A draft")))
         ok(imap.rename("Projects", "Plans"))

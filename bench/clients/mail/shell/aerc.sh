@@ -9,7 +9,6 @@ start() {
 		from = $ADDRESS
 		default = INBOX
 		archive = Archive
-		cache-headers = true
 	EOF
 	cat >.config/aerc/aerc.conf <<-EOF
 		[general]

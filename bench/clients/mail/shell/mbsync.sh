@@ -55,8 +55,8 @@ resync() {
 	echo "> after changes at both sides" && maildirs laptop
 }
 
-# push_failover loses its server in the middle. The second run must neither lose nor repeat a message.
-push_failover() {
+# failover loses its server in the middle. The second run must neither lose nor repeat a message.
+failover() {
 	mkdir -p laptop/Bulk/{cur,new,tmp}
 	for ((i = 0; i < COUNT; i++)); do
 		printf -v text "%0$((i % 50 * 20))d" "$i"

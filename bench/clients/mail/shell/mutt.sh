@@ -40,8 +40,7 @@ change() {
 	press 2 Enter F "! Carol"
 	press 7 Enter d "1 deleted"
 	press 8 Enter s C-u =Archive Enter "2 deleted"
-	press 12 Enter C C-u =Projects Enter "Copying"
-	press '$' "10 messages"
+	press 12 Enter C C-u =Projects Enter '$' "10 messages"
 	rows "after changes"
 	quit
 }

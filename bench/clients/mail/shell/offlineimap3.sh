@@ -1,4 +1,6 @@
 # OfflineIMAP 3. It uses three connections, which reach different nodes.
+#
+# With TLS 1.3 it sometimes waits forever after STARTTLS, also at Dovecot. So it gets TLS 1.2.
 version() { offlineimap --version 2>/dev/null; }
 
 # configure takes more settings of the account, and of the server.
@@ -23,6 +25,7 @@ configure() {
 		remotepass = $PASSWORD
 		ssl = no
 		starttls = yes
+		ssl_version = tls1_2
 		sslcacertfile = $SSL_CERT_FILE
 		maxconnections = 3
 		${2:-}
