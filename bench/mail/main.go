@@ -1,8 +1,8 @@
 //go:build linux
 
-// Command mail measures the mail server of real processes beside Dovecot: SELECT of a large mailbox, STORE,
-// FETCH, APPEND, LMTP, LIST with STATUS, the news of new mail, deliveries a second, and the memory of idle
-// connections. It writes the results to bench/results/mail.md.
+// Command mail measures the mail server of real processes beside Dovecot. It times SELECT of a large mailbox,
+// STORE, FETCH, APPEND, LMTP, LIST with STATUS, and IDLE. It also measures deliveries a second, and the
+// memory of idle connections. It writes the results to bench/results/mail.md.
 //
 //	go build -o bin/ ./prod/cmd/granary ./netsim/cmd/wan && go run ./bench/mail
 //
