@@ -173,7 +173,8 @@ func (c mailRestoreCmd) Run(a *app) error {
 			return err
 		}
 		return a.print(map[string]int{"restored": n}, func() {
-			a.printf("Restored %s, deleted since %s.\n", plural(n, "message"), since.UTC().Format(secondLayout))
+			a.printf("Restored %s, deleted since %s.\n", plural(n, "message"),
+				since.UTC().Format(secondLayout))
 		})
 	})
 }
@@ -208,7 +209,9 @@ func (c mailResyncCmd) Run(a *app) error {
 		if err := account.Invalidate(a.ctx); err != nil {
 			return err
 		}
-		return a.print(struct{}{}, func() { a.printf("The clients of %s will fetch all again.\n", c.Address) })
+		return a.print(struct{}{}, func() {
+			a.printf("The clients of %s will fetch all mail again.\n", c.Address)
+		})
 	})
 }
 

@@ -60,7 +60,8 @@ func TestMail(t *testing.T) {
 	conn, err := net.Dial("tcp", demo[3])
 	check(err)
 	defer conn.Close()
-	check(smtp.NewClientLMTP(conn).SendMail("", []string{"info@example.org"}, strings.NewReader("\r\nhi\r\n")))
+	check(smtp.NewClientLMTP(conn).SendMail("", []string{"info@example.org"},
+		strings.NewReader("\r\nhi\r\n")))
 	want(0, phone, "mail import demo@localhost --from imap://alice%40example.org@"+demo[2],
 		`INBOX +INBOX +1 +0 +1 .*All messages`)
 	c, _ := inbox(demo[2], phone)
@@ -77,8 +78,8 @@ func TestMail(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", key[1])
 	t.Setenv("AWS_SECRET_ACCESS_KEY", key[2])
 	at := server.await(`(?s)endpoint +(\S+).*k2v +(\S+)`)
-	serve := "mail serve --listen 127.0.0.1:0 --bucket " + bucket + " --endpoint " + at[1] + " --k2v-endpoint " +
-		at[2]
+	serve := "mail serve --listen 127.0.0.1:0 --bucket " + bucket + " --endpoint " + at[1] +
+		" --k2v-endpoint " + at[2]
 	want(ExitFailed, "", serve, "lacks the read permission")
 	want(0, "", "bucket allow "+bucket+" --key home --read --write", "")
 	home := run(t, dir, strings.Fields(serve)...)

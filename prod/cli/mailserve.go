@@ -43,8 +43,9 @@ func (c mailServeCmd) store(a *app, env rt.Env) (*mail.Store, error) {
 		Endpoint: cmp.Or(c.Endpoint, a.getenv("AWS_ENDPOINT_URL")),
 		Key:      a.getenv("AWS_ACCESS_KEY_ID"), Secret: a.getenv("AWS_SECRET_ACCESS_KEY"),
 		Region: cmp.Or(a.getenv("AWS_REGION"), a.getenv("AWS_DEFAULT_REGION"), config.Default().S3.Region)}
-	items := k2v.Client{HTTP: way, Bucket: c.Bucket, Endpoint: cmp.Or(c.K2VEndpoint, a.getenv("K2V_ENDPOINT")),
-		Region: s3.Region, Key: auth.KeyID(s3.Key), Secret: auth.Secret(s3.Secret), Now: time.Now}
+	items := k2v.Client{HTTP: way, Bucket: c.Bucket,
+		Endpoint: cmp.Or(c.K2VEndpoint, a.getenv("K2V_ENDPOINT")),
+		Region:   s3.Region, Key: auth.KeyID(s3.Key), Secret: auth.Secret(s3.Secret), Now: time.Now}
 	if s3.Endpoint == "" || items.Endpoint == "" || s3.Key == "" || s3.Secret == "" {
 		return nil, usageError{errors.New("give --endpoint and --k2v-endpoint, and a key of the bucket in " +
 			"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")}

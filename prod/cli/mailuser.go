@@ -30,7 +30,8 @@ func (a *app) changeMail(done string, change func(*mail.Store) error) error {
 func (a *app) recoveryKey(done, address, key string) error {
 	return a.print(map[string]string{"address": address, "recovery_key": key}, func() {
 		a.printf("%s The recovery key is shown only now:\n\n  %s\n\n"+
-			"It works like a password. Without it or a password nobody can read this mail again.\n", done, key)
+			"It works like a password. Without it or a password nobody can read this mail again.\n",
+			done, key)
 	})
 }
 
@@ -107,7 +108,7 @@ type mailRemoveCmd struct {
 // Run deletes a user.
 func (c mailRemoveCmd) Run(a *app) error {
 	if !c.Yes {
-		return usageError{fmt.Errorf("this deletes all mail of %s for good: confirm it with --yes", c.Address)}
+		return usageError{fmt.Errorf("this deletes all mail of %s for good: confirm with --yes", c.Address)}
 	}
 	return a.changeMail("Removed "+c.Address+" with all mail.", func(s *mail.Store) error {
 		return s.RemoveUser(a.ctx, c.Address)
@@ -133,7 +134,8 @@ func (c mailAliasCmd) Run(a *app) error {
 			return err
 		}
 		if !slices.ContainsFunc(users, func(u mail.User) bool {
-			return strings.EqualFold(u.Address, c.Address) && slices.Contains(u.Aliases, strings.ToLower(c.Alias))
+			return strings.EqualFold(u.Address, c.Address) &&
+				slices.Contains(u.Aliases, strings.ToLower(c.Alias))
 		}) {
 			return fmt.Errorf("%s is no alias of %s: see granary mail user list", c.Alias, c.Address)
 		}
@@ -178,7 +180,8 @@ func (c mailPasswdCmd) Run(a *app) error {
 			done = "Removed the password of " + c.Device + ". Its sessions end within about a minute."
 		case c.Device != "":
 			password = drawPassword()
-			shown["password"], done = password, "The password of "+c.Device+" is shown only now:\n\n  "+password
+			shown["password"] = password
+			done = "The password of " + c.Device + " is shown only now:\n\n  " + password
 		default:
 			if password, err = a.password(c.NewPasswordFile, "new password", true); err != nil {
 				return err
@@ -217,6 +220,7 @@ func (c mailRekeyCmd) Run(a *app) error {
 		if err != nil {
 			err = fmt.Errorf("run the command again, with the new password: %w", err)
 		}
-		return errors.Join(err, a.recoveryKey("Replaced the keys: all other passwords have ended.", c.Address, key))
+		const done = "Replaced the keys: all other passwords have ended."
+		return errors.Join(err, a.recoveryKey(done, c.Address, key))
 	})
 }

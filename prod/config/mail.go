@@ -76,7 +76,7 @@ func (m *Mail) RelayURL() (*url.URL, error) {
 	u, err := url.Parse(m.Relay)
 	if err != nil || u.Scheme != "smtp" && u.Scheme != "smtps" || u.Port() == "" || u.Hostname() == "" ||
 		u.Path+u.RawQuery+u.Fragment != "" {
-		return nil, errors.New("want smtp://host:port or smtps://host:port, and USER@ before the host to log in")
+		return nil, errors.New("want smtp://host:port or smtps://host:port, with USER@ for a login")
 	}
 	if _, has := u.User.Password(); has {
 		return nil, errors.New("the password belongs in mail.relay_password_file")

@@ -127,7 +127,7 @@ func TestMailWithoutCluster(t *testing.T) {
 // TestMailKey: nodes that create the key of mail at once all use it at once, and it cannot be deleted.
 func TestMailKey(t *testing.T) {
 	ds := trio(t)
-	err := rt.Each(t.Context(), ds[0].env, "create", len(ds), len(ds), func(ctx context.Context, i int) error {
+	err := rt.Each(t.Context(), ds[0].env, "create", 3, 3, func(ctx context.Context, i int) error {
 		if err := ds[i].mail.Prepare(ctx); err != nil {
 			return err
 		}

@@ -61,7 +61,8 @@ func (s *search) look(data []byte, depth int) {
 		if name, ok := s.pieces[[pieceSize]byte(data[i:])]; ok {
 			s.found[name] = true
 		}
-		if depth > 0 && bytes.HasPrefix(data[i:], zstdMagic) && s.zstd.Reset(bytes.NewReader(data[i:])) == nil {
+		if depth > 0 && bytes.HasPrefix(data[i:], zstdMagic) &&
+			s.zstd.Reset(bytes.NewReader(data[i:])) == nil {
 			inner, _ := io.ReadAll(s.zstd) // what follows the frame is an error
 			s.look(inner, depth-1)
 		}
@@ -126,7 +127,8 @@ func useMail(t *testing.T, store *coremail.Store, lmtp, imapAddr string) map[str
 	check(err)
 	var file strings.Builder // so long that it is a block of its own
 	for range 300 {
-		file.WriteString(base64.StdEncoding.EncodeToString([]byte(s["attachment"]+rand.Text()+"-----")) + "\r\n")
+		line := s["attachment"] + rand.Text() + "-----"
+		file.WriteString(base64.StdEncoding.EncodeToString([]byte(line)) + "\r\n")
 	}
 	from := s["sender"] + "@example.net"
 	head := "From: " + from + "\r\nSubject: " + s["subject"] + "\r\n"

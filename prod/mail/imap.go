@@ -49,7 +49,8 @@ func (s *Server) serveIMAP(ctx context.Context, c *imapConn, implicit bool) erro
 	return s.imap.Serve(ctx, c)
 }
 
-func (s *Server) loginIMAP(ctx context.Context, c imap.Conn, address, password string) (*mail.Account, error) {
+func (s *Server) loginIMAP(ctx context.Context, c imap.Conn, address, password string) (
+	*mail.Account, error) {
 	return s.login(ctx, config.IMAP, c.(*imapConn).conn, address, password)
 }
 

@@ -73,7 +73,8 @@ func TestRule2(t *testing.T) {
 	}
 	for _, from := range []string{far, near} {
 		for range 10 {
-			r.smtp(tls.Client(r.dial(config.Submissions, from), r.trust), "EHLO").say(plain(alice, "wrong"), 535)
+			s := r.smtp(tls.Client(r.dial(config.Submissions, from), r.trust), "EHLO")
+			s.say(plain(alice, "wrong"), 535)
 			if e := <-entries; e.API != "submission" || e.Status != 401 {
 				t.Fatalf("%+v", e)
 			}

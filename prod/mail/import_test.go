@@ -69,7 +69,8 @@ func TestImport(t *testing.T) {
 		account := must(r.store.Login(t.Context(), alice, password))
 		defer account.Close()
 		var got []string
-		for _, one := range must((&mail.Import{From: source, To: account, MessageMax: messageMax}).Run(t.Context())) {
+		im := mail.Import{From: source, To: account, MessageMax: messageMax}
+		for _, one := range must(im.Run(t.Context())) {
 			got = append(got, fmt.Sprint(one.Mailbox, " ", one.Messages, one.Present, one.Copied, one.Faults))
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
@@ -103,19 +104,22 @@ func TestImport(t *testing.T) {
 	}
 }
 
-// TestImportFromGranary: names beyond ASCII are found at a server that offers IMAP4rev2 too, and a mailbox with
-// a special use goes to ours of that use.
+// TestImportFromGranary: names beyond ASCII are found at a server that offers IMAP4rev2 too, and a mailbox
+// with a special use goes to ours of that use.
 func TestImportFromGranary(t *testing.T) {
 	r := newRig(t, nil)
-	from, to := must(r.store.Login(t.Context(), bob, password)), must(r.store.Login(t.Context(), alice, password))
+	from := must(r.store.Login(t.Context(), bob, password))
+	to := must(r.store.Login(t.Context(), alice, password))
 	if err := from.Rename(t.Context(), "Sent", "Envoyés & co"); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := from.Append(t.Context(), "Envoyés & co", coremail.NewMessage{Bytes: []byte(note)}); err != nil {
+	_, _, err := from.Append(t.Context(), "Envoyés & co", coremail.NewMessage{Bytes: []byte(note)})
+	if err != nil {
 		t.Fatal(err)
 	}
 	at := must(mail.ParseSource("imap://" + r.listen(config.IMAP, near, 16)))
-	im := mail.Import{From: must(mail.OpenSource(t.Context(), at, bob, password)), To: to, MessageMax: messageMax}
+	im := mail.Import{From: must(mail.OpenSource(t.Context(), at, bob, password)), To: to,
+		MessageMax: messageMax}
 	defer im.From.Close()
 	if receipts := must(im.Run(t.Context())); len(messagesOf(r.imap(alice), "Sent")) != 1 {
 		t.Errorf("%+v", receipts)

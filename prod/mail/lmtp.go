@@ -2,6 +2,7 @@ package mail
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
@@ -17,18 +18,34 @@ import (
 // mail that the MTA has accepted.
 func (s *Server) newLMTP() *smtp.Server {
 	server := s.newSMTP(func(c *smtp.Conn) (smtp.Session, error) {
-		from := addrOf(c.Conn())
-		if !local(c.Conn()) && !slices.ContainsFunc(s.LMTPFrom, func(p netip.Prefix) bool {
-			return p.Contains(from)
-		}) {
-			s.Env.Warn("an LMTP client is refused: see mail.lmtp_from", "from", from)
-			return nil, refusal(421, 7, 1, "%v may not deliver here: see mail.lmtp_from", from)
-		}
-		via := "from " + addressLiteral(from) + " by " + s.Host + " with LMTP"
+		via := "from " + addressLiteral(addrOf(c.Conn())) + " by " + s.Host + " with LMTP"
 		return &lmtpSession{delivery: delivery{server: s, via: via}, conn: c.Conn()}, nil
 	})
 	server.LMTP, server.MaxLineLength = true, int(s.Store.MessageMax())
 	return server
+}
+
+// lmtpListener accepts only clients that may deliver. It reads nothing from others.
+type lmtpListener struct {
+	net.Listener
+	server *Server
+}
+
+// Accept implements net.Listener.
+func (l lmtpListener) Accept() (net.Conn, error) {
+	for {
+		c, err := l.Listener.Accept()
+		if err != nil || local(c) {
+			return c, err
+		}
+		from := addrOf(c)
+		if slices.ContainsFunc(l.server.LMTPFrom, func(p netip.Prefix) bool { return p.Contains(from) }) {
+			return c, nil
+		}
+		l.server.Env.Warn("an LMTP client is refused: see mail.lmtp_from", "from", from)
+		fmt.Fprintf(c, "421 4.7.1 %v may not deliver here: see mail.lmtp_from\r\n", from)
+		c.Close()
+	}
 }
 
 // addressLiteral returns the address of a client as SMTP writes it (RFC 5321 §4.1.3).

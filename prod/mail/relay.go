@@ -21,7 +21,8 @@ const relayMax = time.Minute
 
 // Relay is the SMTP server that takes the messages of users.
 type Relay struct {
-	// URL is smtp://host:port, which needs STARTTLS beyond loopback, or smtps://host:port. It may name a user.
+	// URL is smtp://host:port, which needs STARTTLS beyond loopback, or smtps://host:port. It may have a
+	// user.
 	URL      *url.URL
 	Password string // of that user
 }
@@ -73,7 +74,7 @@ var errNoTransaction = errors.New("the transaction at the relay has ended")
 func (r *relaying) begin(ctx context.Context, from string, o *smtp.MailOptions) error {
 	r.end()
 	c, err := r.dial(ctx, r.host)
-	if err != nil { // also a 5xx is the operator's to mend, so it is not wrapped
+	if err != nil { // not wrapped: a refusal of our login is no reason to refuse the message for good
 		return fmt.Errorf("relay %s: %v", r.URL.Host, err)
 	}
 	r.client.Store(c)

@@ -83,7 +83,7 @@ func (s *Server) Serve(protocol string, l net.Listener) {
 		l := patient{l, s}
 		switch protocol {
 		case config.LMTP:
-			return s.lmtp.Serve(smtpListener{l, s.stopping})
+			return s.lmtp.Serve(smtpListener{lmtpListener{l, s}, s.stopping})
 		case config.Submission:
 			return s.submission.Serve(smtpListener{l, s.stopping})
 		case config.Submissions:

@@ -127,7 +127,7 @@ func (s *Server) ask(f func(context.Context) error) error {
 }
 
 // receive reads a message, and gives it to use. Its memory counts against the share of a client meanwhile.
-func (s *Server) receive(client fair.Client, r io.Reader, use func(ctx context.Context, m []byte) error) error {
+func (s *Server) receive(client fair.Client, r io.Reader, use func(context.Context, []byte) error) error {
 	var pieces [][]byte
 	defer func() { s.memory.Release(client, int64(len(pieces))*memoryStep) }()
 	var err error

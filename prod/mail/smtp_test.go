@@ -26,7 +26,8 @@ func plain(user, password string) string { return "AUTH PLAIN " + encoded("\x00"
 
 // delivered returns a message as its recipient gets it.
 func delivered(from, to, via, message string) string {
-	return "Return-Path: <" + from + ">\r\nDelivered-To: " + to + "\r\nReceived: " + via + "; DATE\r\n" + message
+	return "Return-Path: <" + from + ">\r\nDelivered-To: " + to + "\r\nReceived: " + via +
+		"; DATE\r\n" + message
 }
 
 const byLMTP = "from [127.0.0.1] by test with LMTP"
@@ -60,8 +61,10 @@ func TestRule3(t *testing.T) {
 	r := newRig(t, func(c *mail.Config) { c.LMTPFrom = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")} })
 	r.smtp(r.dial(config.LMTP, "10.0.0.7"), "LHLO").send("", alice, note, 250)
 	l := newTalk(t, r.dial(config.LMTP, far))
-	l.say("LHLO client", 220, 421)
-	l.say("MAIL FROM:<>", 5)
+	l.want(421)
+	if line, err := l.ReadLine(); err != io.EOF {
+		t.Errorf("after the refusal: %q, %v", line, err)
+	}
 }
 
 // TestRule4: only an unknown recipient and a message that is too big are refused for good.

@@ -41,7 +41,8 @@ func TestVault(t *testing.T) {
 	}
 	// The reference implementation of Argon2 gives the same.
 	stretched, err := v.Stretch(t.Context(), "password", []byte("0123456789abcdef"))
-	if err != nil || hex.EncodeToString(stretched) != "b8a64b68dea6b88ca8c8862be706aac37cbecda0db7bd68b48f8fa2e7feb6f3e" {
+	if err != nil || hex.EncodeToString(stretched) !=
+		"b8a64b68dea6b88ca8c8862be706aac37cbecda0db7bd68b48f8fa2e7feb6f3e" {
 		t.Errorf("stretched %x: %v", stretched, err)
 	}
 }
@@ -57,7 +58,8 @@ func TestRule6Logins(t *testing.T) {
 	cancel()
 	greedy := fair.Client{Address: "greedy"}
 	v.admitted.TryShare(greedy, (runningMax+waitingMax)/2)
-	for client, want := range map[fair.Client]error{greedy: errLoginsWait, {Address: "other"}: context.Canceled} {
+	for client, want := range map[fair.Client]error{greedy: errLoginsWait,
+		{Address: "other"}: context.Canceled} {
 		if _, err := v.Stretch(fair.With(ended, client), "password", nil); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", client.Address, err, want)
 		}
@@ -100,7 +102,8 @@ func FuzzAuthors(f *testing.F) {
 		header, _, _ := strings.Cut(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(message), "\n\n")
 		fields := 0
 		for line := range strings.Lines(header) {
-			if name, _, _ := strings.Cut(line, ":"); strings.EqualFold(strings.TrimRight(name, " \t"), "From") {
+			name, _, _ := strings.Cut(line, ":")
+			if strings.EqualFold(strings.TrimRight(name, " \t"), "From") {
 				fields++
 			}
 		}
