@@ -127,7 +127,13 @@ func decodeCheckpoint(id uint64, data []byte) (*checkpoint, error) {
 
 // loadCheckpoint reads the checkpoint that a pointer names.
 func (m *Mailbox) loadCheckpoint(ctx context.Context, p pointer) (*checkpoint, error) {
-	if p.ID == 0 {
+	m.lock.Lock()
+	own := m.written
+	m.written = nil
+	m.lock.Unlock()
+	if own != nil && own.id == p.ID {
+		return own, nil
+	} else if p.ID == 0 {
 		return newCheckpoint(0, &View{UIDNext: 1, HighestModSeq: firstModSeq}, nil), nil
 	} else if p.Size < 0 || p.Size > plainMax {
 		return nil, errCheckpoint
@@ -192,6 +198,9 @@ func (m *Mailbox) checkpoint(ctx context.Context) error {
 	}
 	next, old, token := m.fold(), m.pointer, m.pointerToken
 	m.mutex.Unlock()
+	m.lock.Lock()
+	m.written = next
+	m.lock.Unlock()
 	data, err := next.encode()
 	if err == nil {
 		data, err = m.seal(ctx, stateKey(m.id, next.id), data)

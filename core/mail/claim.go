@@ -118,6 +118,12 @@ func (a *appender) add(ctx context.Context, entries []entry, prepare func(contex
 	if failed := prepared(); failed != nil {
 		return nil, failed
 	}
+	a.lock.Lock()
+	m := a.open()
+	a.lock.Unlock()
+	if m != nil && err == nil {
+		m.adopt(ctx)
+	}
 	return uids, err
 }
 
@@ -189,10 +195,23 @@ func (a *appender) commit(ctx context.Context, batch []*addition, n int) error {
 	if err := a.settle(ctx, r, prev); err != nil {
 		return err
 	}
+	a.lock.Lock()
+	if m := a.open(); m != nil && r.Stamp != 0 {
+		m.offered = r
+	}
+	a.lock.Unlock()
 	for i, add := range batch {
 		add.done.Set(firsts[i], nil)
 	}
 	return nil
+}
+
+// open returns a mailbox if a session has it open; else nil. The caller holds the lock.
+func (a *appender) open() *Mailbox {
+	if a.account == nil || a.account.boxes[a.id] == nil || a.account.boxes[a.id].opened == 0 {
+		return nil
+	}
+	return a.account.boxes[a.id]
 }
 
 // settle ends a claim: with the entries of its record, or by leaving it.

@@ -154,6 +154,33 @@ func TestLateStoreIf(t *testing.T) {
 	})
 }
 
+// TestLatePointer: the swap of a pointer takes effect eight days late, as when its node was down. The sweep
+// has removed its checkpoint by then, so it must fail. Mail seed 34 found it.
+func TestLatePointer(t *testing.T) {
+	play(t, func(s *scene) {
+		var value []byte
+		late := s.MailConfig(s.Env, 0, s.Key).K2V
+		slow := s.faulty(0, func(r *http.Request) *http.Response {
+			if r.Method != "PUT" || r.URL.Query().Get("sort_key") != "s" || value != nil {
+				return nil
+			}
+			value, late.Bucket = must(io.ReadAll(r.Body)), strings.Split(r.URL.Path, "/")[1]
+			return &http.Response{StatusCode: 503, Body: http.NoBody}
+		})
+		a := must(slow.Login(s.ctx, world.MailAddress, world.MailPassword))
+		s.add(a, mail.Inbox, "kept")
+		s.want("the checkpoint fails", s.open(a, mail.Inbox).Checkpoint(s.ctx) != nil, true)
+		s.Env.SetWallOffset(8 * 24 * time.Hour)
+		for _, m := range s.Machines {
+			m.SetWall(8 * 24 * time.Hour)
+		}
+		s.sleep(time.Minute) // the sweep is due
+		_, err := late.InsertIf(s.ctx, "box/1", "s", client.Condition{Absent: true}, value)
+		s.want("the swap fails", errors.Is(err, client.ErrPrecondition), true)
+		s.want("the mailbox", s.show(s.login(1), mail.Inbox), "1 kept")
+	})
+}
+
 // TestWithoutPolls: a mailbox that K2V refuses to poll is still read and followed, across checkpoints.
 func TestWithoutPolls(t *testing.T) {
 	play(t, func(s *scene) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -66,6 +67,10 @@ func (a *Account) sweep(ctx context.Context) error {
 			!isRaw && !strings.HasPrefix(key, statePrefix) {
 			return nil
 		}
+		owns := func(box Info) bool { return path.Dir(key) == path.Dir(stateKey(box.ID, 0)) }
+		if i := slices.IndexFunc(boxes, owns); i >= 0 {
+			return newMailbox(a, boxes[i].ID).removeCheckpoint(ctx, key)
+		}
 		if a.env.Sometimes("mail blob swept", isRaw); isRaw {
 			summary := client.Deletion{PK: summaryPartition(blob), Start: blob, SingleItem: true}
 			if _, err := a.k2v.DeleteBatch(ctx, []client.Deletion{summary}); err != nil {
@@ -93,6 +98,26 @@ func (m *Mailbox) addNames(ctx context.Context, named map[string]bool) error {
 		named[rawPrefix+msg.Blob.String()] = true
 	}
 	return nil
+}
+
+// removeCheckpoint removes the object of a checkpoint, unless the pointer names it. A swap with an unknown
+// outcome may take effect at any later time. So it first writes the pointer again, and such a swap fails.
+func (m *Mailbox) removeCheckpoint(ctx context.Context, key string) error {
+	return m.retry(ctx, func(int) error {
+		found, err := m.search(ctx, single(partitionOf(m.id), pointerKey))
+		if err != nil {
+			return err
+		}
+		p, err := load[pointer](valueOf(found[0]...), kindPointer)
+		if err != nil || stateKey(m.id, p.ID) == key {
+			return err
+		}
+		if _, err := m.swapPointer(ctx, tokenOf(found[0]), p); err != nil {
+			return err
+		}
+		m.env.Sometimes("mail checkpoint swept", true)
+		return m.deleteObject(ctx, key)
+	})
 }
 
 // purge removes the mailboxes that were deleted before a time, and returns the tree without them.

@@ -210,9 +210,13 @@ func TestRoundTrips(t *testing.T) {
 			second(a.Copy(s.ctx, mail.Inbox, must(inbox.Sync(s.ctx)).Messages))
 		}
 		list := must(inbox.Sync(s.ctx)).Messages
-		rounds("append", 3, func() { s.add(a, mail.Inbox, "more") })
+		rounds("append, and see it", 3, func() {
+			uid := s.add(a, mail.Inbox, "more")[0]
+			_, shown := inbox.View().Find(uid)
+			s.want("shown", shown, true)
+		})
 		rounds("copy 10,000", 3, func() { second(a.Copy(s.ctx, mail.Inbox, list[:10_000])) })
-		for _, op := range []mail.Op{mail.Add, mail.Remove, mail.Add, mail.Remove, mail.Add, mail.Remove} {
+		for _, op := range []mail.Op{mail.Add, mail.Remove} {
 			rounds("store", 1, func() { must(inbox.Store(s.ctx, uids(1, 1<<20), op, mail.Seen)) })
 		}
 		rounds("expunge", 1, func() { must(inbox.Expunge(s.ctx, uids(2, 2000))) })

@@ -36,6 +36,7 @@ type Mailbox struct {
 	pointer      pointer
 	pointerToken client.Token
 	base         *checkpoint
+	replayed     replayed
 	confirmed    bool // rows and base belong together
 	shown        bool // the view has them
 
@@ -48,6 +49,8 @@ type Mailbox struct {
 	used          time.Duration
 	opened        int                // by so many sessions
 	unwatch       context.CancelFunc // nil while nobody has it open
+	offered       *row               // the last entries that this server has written, for adopt
+	written       *checkpoint        // by this server, until it is the base
 	checkpointing bool
 	deleted       bool
 }

@@ -26,13 +26,20 @@ func (t tail) high(base *checkpoint) uint64 {
 	return max(base.view.HighestModSeq, t[len(t)-1].Stamp)
 }
 
-// replay returns the state after the tail.
-func (t tail) replay(base *checkpoint) *View {
-	v := *base.view
+// extends reports whether a tail begins with all rows of another.
+func (t tail) extends(start tail) bool {
+	return len(t) >= len(start) && slices.EqualFunc(t[:len(start)], start, func(a, b *row) bool {
+		return a.Stamp == b.Stamp && a.key == b.key
+	})
+}
+
+// replay returns the state after the tail, from that before it.
+func (t tail) replay(before *View) *View {
 	if len(t) == 0 {
-		return base.view
+		return before
 	}
-	v.HighestModSeq = t.high(base)
+	v := *before
+	v.HighestModSeq = max(v.HighestModSeq, t[len(t)-1].Stamp)
 	t.addEntries(&v)
 	expungedAt := map[UID]uint64{}
 	for _, r := range t {
@@ -44,9 +51,13 @@ func (t tail) replay(base *checkpoint) *View {
 			if m.Flags != from {
 				from, to = m.Flags, m.Flags.Apply(r.record.Op, r.record.Flags)
 			}
-			m.Flags, m.ModSeq = to, max(m.ModSeq, r.Stamp)
+			if len(expungedAt) == 0 || expungedAt[m.UID] == 0 {
+				m.Flags, m.ModSeq = to, max(m.ModSeq, r.Stamp)
+			}
 		})
-		each(v.Messages, r.record.Expunged, func(m *Message) { expungedAt[m.UID] = r.Stamp })
+		each(v.Messages, r.record.Expunged, func(m *Message) {
+			expungedAt[m.UID] = cmp.Or(expungedAt[m.UID], r.Stamp)
+		})
 	}
 	v.expunge(expungedAt)
 	t.touch(&v)
@@ -104,15 +115,16 @@ func (t tail) touch(v *View) {
 	}
 }
 
-// weight says how much work a replay is, in rows.
+// weight says how much work it is to read and replay a tail, in rows.
 func (t tail) weight() int {
-	messages := 0
+	entries, changed := 0, 0
 	for _, r := range t {
-		for _, span := range r.uids() {
-			messages += int(span.Last-span.First) + 1
+		entries += len(r.record.Entries)
+		for _, span := range r.record.Changed {
+			changed += int(span.Last-span.First) + 1
 		}
 	}
-	return len(t) + messages/100
+	return len(t) + entries/20 + changed/1000
 }
 
 // uids returns the UIDs of the messages that a row adds, changes or expunges, in any order.

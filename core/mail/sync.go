@@ -185,13 +185,46 @@ func (m *Mailbox) step(ctx context.Context, t tail) error {
 		m.env.Sometimes("mail late change repeated", true)
 		return m.log(ctx, rec)
 	}
-	v := t.replay(m.base)
+	v := m.replay(t)
 	if late := t.lateMessages(m.base, v); len(late) > 0 {
 		m.env.Sometimes("mail late message filed again", true)
 		return m.refile(ctx, min(len(late), batchMax))
 	}
+	m.replayed = replayed{m.base, t, v}
 	m.publish(v, t.weight())
 	return nil
+}
+
+// replayed is the result of a replay.
+type replayed struct {
+	base *checkpoint
+	tail tail
+	view *View
+}
+
+// replay returns the state after a tail. Mostly it can go on from the last one.
+func (m *Mailbox) replay(t tail) *View {
+	if last := m.replayed; last.base == m.base && t.extends(last.tail) {
+		return t[len(last.tail):].replay(last.view)
+	}
+	return t.replay(m.base.view)
+}
+
+// adopt shows the entries that this server has just written, if they follow the view. That saves the Sync of
+// a session that appends to its open mailbox.
+func (m *Mailbox) adopt(ctx context.Context) {
+	m.lock.Lock()
+	r := m.offered
+	m.offered = nil
+	m.lock.Unlock()
+	if r == nil || m.lockCurrent(ctx, false) != nil {
+		return
+	}
+	defer m.mutex.Unlock()
+	if v := m.View(); r.First == v.UIDNext && r.floor() == v.HighestModSeq {
+		m.rows[r.key], m.shown = r, false
+		_ = m.show(ctx) // the next reader meets the error, if it lasts
+	}
 }
 
 // awaited reports whether a claim of some UIDs is pending, and may yet be settled in time.
@@ -238,7 +271,7 @@ func (m *Mailbox) refile(ctx context.Context, n int) error {
 	var prev uint64
 	if err == nil {
 		t := tailOf(m.base, m.rows)
-		late := t.lateMessages(m.base, t.replay(m.base))
+		late := t.lateMessages(m.base, m.replay(t))
 		late = late[:min(n, len(late))]
 		r.record, prev = record{Entries: entriesOf(late), Expunged: uidsOf(late)}, t.high(m.base)
 	}

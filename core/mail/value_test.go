@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
 )
 
@@ -76,6 +78,39 @@ func FuzzCheckpoint(f *testing.F) {
 		again, failed := decodeCheckpoint(1, data)
 		if errors.Join(err, failed) != nil || !reflect.DeepEqual(again.view, c.view) {
 			t.Fatalf("%+v came back as %+v: %v, %v", c.view, again, err, failed)
+		}
+	})
+}
+
+// TestReplayInSteps: a replay that goes on from an earlier one ends as one from the checkpoint does.
+func TestReplayInSteps(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var rows tail
+		next := UID(1)
+		for stamp := range rapid.Uint64Range(1, 12).Draw(t, "rows") {
+			r := &row{Stamp: stamp + 2}
+			set, _ := drawSet(t, "UIDs")
+			set = without(set, UIDSet{{First: next, Last: 100}}) // a writer names only what it knows
+			switch rapid.IntRange(0, 3).Draw(t, "kind") {
+			case 0:
+				r.First, r.last, r.record.Entries = next, next+4, make([]entry, 4)
+				next += 5
+			case 1:
+				r.record = record{Changed: set,
+					Op:    rapid.SampledFrom([]Op{Add, Remove, Replace}).Draw(t, "op"),
+					Flags: rapid.SampledFrom([]Flags{Seen, "a", "a b"}).Draw(t, "flags")}
+			case 2:
+				r.record.Expunged = set
+			default:
+				r.record.Touched = set
+			}
+			rows = append(rows, r)
+		}
+		empty, n := &View{UIDNext: 1}, rapid.IntRange(0, len(rows)).Draw(t, "first step")
+		if diff := cmp.Diff(rows.replay(empty), rows[n:].replay(rows[:n].replay(empty)),
+			cmpopts.EquateEmpty(),
+			cmp.AllowUnexported(View{}, Message{})); diff != "" {
+			t.Fatal(diff)
 		}
 	})
 }

@@ -1,0 +1,38 @@
+package mail
+
+import (
+	"math/rand/v2"
+	"testing"
+)
+
+// large returns a checkpoint of 100,000 messages.
+func large() *checkpoint {
+	v, random := &View{UIDNext: 100_001, HighestModSeq: 1 << 50}, rand.NewChaCha8([32]byte{})
+	for uid := range UID(100_000) {
+		m := Message{UID: uid + 1, Size: 16 << 10, ModSeq: 1 << 49, Flags: Seen}
+		random.Read(m.Blob[6:])
+		v.Messages = append(v.Messages, m)
+	}
+	v.count()
+	return newCheckpoint(1, v, nil)
+}
+
+// BenchmarkStore is a change of 10,000 messages in a large mailbox.
+func BenchmarkStore(b *testing.B) {
+	base := large()
+	t := tail{{Stamp: 1<<50 + 1, record: record{Changed: UIDSet{{First: 1, Last: 10_000}}, Op: Add,
+		Flags: Flagged}}}
+	for b.Loop() {
+		t.replay(base.view)
+	}
+}
+
+// BenchmarkLoad decodes the checkpoint of a large mailbox.
+func BenchmarkLoad(b *testing.B) {
+	data, _ := large().encode()
+	for b.Loop() {
+		if _, err := decodeCheckpoint(1, data); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
