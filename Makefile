@@ -3,6 +3,7 @@ SHELL := /bin/bash
 GO ?= go
 BIN := bin
 SEEDS ?= 500
+MAIL_SEEDS ?= 100
 SHARD ?= 1/1
 KILLS ?= $(or $(N),50)
 ARCHS ?= amd64 arm64
@@ -43,6 +44,7 @@ vulnerabilities:
 
 sim: ## a campaign of simulated clusters under faults
 	$(GO) run ./sim/cmd/sim -corpus sim/corpus -rare -out $(BIN)/failures -first 1 -seeds $(SEEDS) -shard $(SHARD)
+	$(GO) run ./sim/cmd/sim -mail -rare -out $(BIN)/failures/mail -first 1 -seeds $(MAIL_SEEDS)
 
 e2e: ## real processes, driven by real clients, with one being killed
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary

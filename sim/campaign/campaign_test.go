@@ -88,7 +88,7 @@ const replayed = 3
 func again(t *testing.T, a *Result) {
 	t.Helper()
 	log := func(sched.Line) {}
-	b := Seed(a.Seed, Options{Log: log})
+	b := Run(a.Plan, Options{Log: log})
 	if a.Hash == b.Hash {
 		return
 	}
@@ -97,7 +97,7 @@ func again(t *testing.T, a *Result) {
 		i++
 	}
 	window := [2]uint64{uint64(i) * sched.CheckpointEvery, uint64(i+1) * sched.CheckpointEvery}
-	x, y := Seed(a.Seed, Options{Window: window}), Seed(a.Seed, Options{Window: window, Log: log})
+	x, y := Run(a.Plan, Options{Window: window}), Run(a.Plan, Options{Window: window, Log: log})
 	t.Errorf("seed %d: %s", a.Seed, sched.FirstDifference(x.Trace, y.Trace))
 }
 

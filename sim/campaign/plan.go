@@ -66,7 +66,7 @@ type Config struct {
 	Settle     time.Duration `json:"settle,omitempty"`  // from the healing to the verification; 0: a minute
 	Level      check.Level   `json:"level,omitempty"`   // of the bucket; empty: read-after-write
 	Mail       bool          `json:"mail,omitempty"`    // every node has a mail server
-	// MailFaults is how many of a thousand reads of mail servers are delayed, lost or fatal; see messages.Config.
+	// MailFaults is the rate of faults in the requests of mail servers; see messages.Config.
 	MailFaults int `json:"mailfaults,omitempty"`
 	// Victims are the nodes that may lose data, or fail for good. Late operations go to the other nodes, and
 	// so does a first verification while the victims are still gone.

@@ -75,6 +75,7 @@ var RareInMail = []string{
 	"mail blob not ready for its claim",
 	"mail blob swept",
 	"mail checkpoint replaced while it was read",
+	"mail checkpoint swept",
 	"mail checkpoints collided",
 	"mail claims collided",
 	"mail conditional changes collided",

@@ -61,7 +61,7 @@ type File struct {
 
 // Files runs a plan again and returns the files of a full report. They are the report with the command that
 // replays it, the plan, and the nodes' log. There is also porcupine's picture of the first wrong key, a
-// space-time diagram of the messages, and a trace for Perfetto.
+// space-time diagram of the messages, and a trace for Perfetto. For mail there is the history instead.
 func Files(p *Plan) []File {
 	logs := trace.NewTail(logLines)
 	space := trace.NewSpace(p.Config.Nodes)

@@ -152,7 +152,8 @@ func (j *mailJudge) same(i int) {
 	}
 	want := j.ops[at]
 	if op.Kind == MailView {
-		if !slices.Equal(op.Messages, want.Messages) || op.UIDNext != want.UIDNext || op.ModSeq != want.ModSeq {
+		if !slices.Equal(op.Messages, want.Messages) || op.UIDNext != want.UIDNext ||
+			op.ModSeq != want.ModSeq {
 			j.report(MailDiffers, i, "%s does not show what %s does in #%d", op.Who, want.Who, at)
 		}
 		return

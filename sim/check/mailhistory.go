@@ -81,8 +81,8 @@ func (op *MailOp) String() string {
 	return b.String()
 }
 
-// MailHistory has the operations of a run, in the order of their calls. Views are in the order of their
-// returns.
+// MailHistory has the operations of a run, in the order in which they began. A view is recorded when it is
+// shown.
 type MailHistory struct {
 	Ops    []*MailOp
 	events int64

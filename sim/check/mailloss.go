@@ -2,8 +2,8 @@ package check
 
 import "slices"
 
-// complete judges rule 1 for a fresh view. It has a copy of a text for each acknowledged one, but for one
-// less for each UID of that text that somebody began to remove.
+// complete judges rule 1 for a fresh view. It has every acknowledged copy of a text, less one for each UID of
+// that text that somebody began to remove.
 func (j *mailJudge) complete(i int) {
 	view := j.ops[i]
 	var texts []int

@@ -41,7 +41,8 @@ func (m *Machine) Holds(text string) (found bool) {
 		found = has(key) || has(value)
 		return !found
 	})
-	return found || slices.ContainsFunc(m.Disk.Files(), func(h block.Hash) bool { return has(m.Disk.Peek(h)) })
+	inBlock := func(h block.Hash) bool { return has(m.Disk.Peek(h)) }
+	return found || slices.ContainsFunc(m.Disk.Files(), inBlock)
 }
 
 // image reads a disk directly, in its current state.

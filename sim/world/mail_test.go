@@ -47,6 +47,9 @@ func TestMailConfig(t *testing.T) {
 		if _, err := c.S3.Put(ctx, "object", nil, strings.NewReader("text"), 4); err != nil {
 			return err
 		}
+		if m := w.Machines[1]; !m.Holds("text") || m.Holds("other text") {
+			t.Error("the machine does not hold exactly what was stored")
+		}
 		short, cancel := w.Env.WithTimeout(ctx, time.Second)
 		defer cancel()
 		if _, err := c.K2V.Poll(short, "p", "s", "", time.Minute); !errors.Is(err, context.DeadlineExceeded) {

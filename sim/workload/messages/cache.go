@@ -71,8 +71,8 @@ func (r *Run) imagine(final shown) {
 			c.update(second.view)
 			c.update(final.view)
 			if !slices.EqualFunc(c.messages, final.view.Messages, same) {
-				r.recordCache(fmt.Sprintf("a client of #%d and #%d", slices.Index(r.History.Ops, first.MailOp),
-					slices.Index(r.History.Ops, second.MailOp)), c, final)
+				a, b := slices.Index(r.History.Ops, first.MailOp), slices.Index(r.History.Ops, second.MailOp)
+				r.recordCache(fmt.Sprintf("a client of #%d and #%d", a, b), c, final)
 				return
 			}
 		}

@@ -94,7 +94,8 @@ func (s *session) append(r *rand.Rand, step Step) error {
 	var news []mail.NewMessage
 	for k := range 1 + r.IntN(textsPerStep)*r.IntN(2) {
 		m := mail.Message{Size: uint32(drawText(r, step.ID, k)), Flags: drawFlags(r)}
-		list, news = append(list, m), append(news, mail.NewMessage{Bytes: content(int(m.Size)), Flags: m.Flags})
+		list = append(list, m)
+		news = append(news, mail.NewMessage{Bytes: content(int(m.Size)), Flags: m.Flags})
 	}
 	return s.add(step.Box, list, func() (mail.Info, []mail.UID, error) {
 		return s.account.Append(s.ctx, step.Box, news...)
@@ -225,7 +226,7 @@ func (s *session) manage(step Step) (err error) {
 		op = s.begin(s.op(check.MailDelete, box))
 		err = s.account.Delete(s.ctx, step.Box)
 	case step.Kind == Restore && s.lastDay > 0:
-		_, err = s.account.Restore(s.ctx, time.Time{}) // some mail is beyond a restore, so it promises nothing
+		_, err = s.account.Restore(s.ctx, time.Time{}) // not recorded: old mail is beyond a restore
 		return err
 	case step.Kind == Restore:
 		op = s.begin(s.op(check.MailRestore, box))

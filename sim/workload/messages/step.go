@@ -66,11 +66,12 @@ func Draw(r *rand.Rand, n, nodes int, span time.Duration) (steps []Step) {
 	for client := range at {
 		at[client] = client % nodes
 	}
-	hops, beat := 2+r.IntN(10), []time.Duration{1, time.Second, 3 * time.Second}[r.IntN(3)]
+	hops := 2 + r.IntN(10)                                              // steps between two changes of site
+	beat := []time.Duration{1, time.Second, 3 * time.Second}[r.IntN(3)] // steps on one beat race
 	add := func(day, n int, span time.Duration) {
 		first := len(steps)
 		for range n {
-			s := Step{Day: day, At: time.Duration(r.Int64N(int64(span))).Truncate(beat), // steps meet on a beat
+			s := Step{Day: day, At: time.Duration(r.Int64N(int64(span))).Truncate(beat),
 				Client: r.IntN(len(at)), Kind: kinds[r.IntN(len(kinds))], Stale: r.IntN(4) == 0}
 			if r.IntN(20) == 0 {
 				s.Limit = time.Duration(1+r.IntN(500)) * time.Millisecond

@@ -1,0 +1,41 @@
+package campaign
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"granary/sim/check"
+)
+
+// TestMailSeeds runs mail servers under faults. The first seed also has later days. Its plan is text, and
+// has the same hash when it runs again.
+func TestMailSeeds(t *testing.T) {
+	t.Parallel()
+	for seed := uint64(1); seed <= 4; seed++ {
+		p := Draw(seed, Options{Mail: true})
+		q, err := ReadPlan([]byte(p.String()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if q.Flags = p.Flags; !cmp.Equal(p, q) {
+			t.Fatalf("seed %d: %s", seed, cmp.Diff(p, q))
+		}
+		r := Run(q, Options{})
+		if r.Failed() {
+			var b strings.Builder
+			r.Report(&b)
+			t.Error(b.String())
+		}
+		if !slices.ContainsFunc(r.Mail.Ops, func(op *check.MailOp) bool {
+			return op.Kind == check.MailCache && len(op.Messages) > 1
+		}) {
+			t.Errorf("seed %d: no client has messages at the end", seed)
+		}
+		if seed == 1 {
+			again(t, r)
+		}
+	}
+}
