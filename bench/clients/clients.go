@@ -56,13 +56,14 @@ var mailClients = []mailClient{
 	{"offlineimap3", "mail", "`starttls = yes`, `ssl_version = tls1_2`, `maxconnections = 3`, `idlefolders`", daily},
 	{"mutt", "mail", "`imap_idle`, `imap_qresync`, `imap_deflate`, `header_cache`", daily},
 	{"aerc", "mail", "`source = imap://`", daily},
-	{"curl", "mail", "`--ssl-reqd`", []string{"seed", "look", "change", "meddle", "resync", "state"}},
+	{"curl", "mail", "`--ssl-reqd`",
+		[]string{"seed", "look", "change", "meddle", "resync", "outage", "state"}},
 	{"imaplib", "mail", "`starttls`, `AUTHENTICATE PLAIN`", daily},
 	{"imapclient", "imapclient", "`starttls`, `CONDSTORE`", daily},
 	{"go-imap", "go-imap", "`DialStartTLS`, `IMAP4rev2` if offered, `CONDSTORE`, pipelining", daily},
 	{"imapflow", "imapflow", "`doSTARTTLS`, `qresync`, `COMPRESS`", daily},
-	{"transcript", "mail", "commands as they are on the wire", []string{"seed", "login", "mailboxes", "fetch",
-		"search", "store", "append", "modseq", "sessions", "state", "syntax"}},
+	{"transcript", "mail", "commands as they are on the wire", []string{"seed", "login", "mailboxes",
+		"fetch", "search", "store", "append", "modseq", "sessions", "state", "syntax"}},
 }
 
 // daily are the steps of most mail clients.

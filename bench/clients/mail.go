@@ -103,7 +103,8 @@ func (m *mailClient) newWork(s *scene, server, imap, lmtp, cert string) (*work, 
 }
 
 // play runs all steps, each through around, and returns their output. The file seen.txt gets it too.
-func (m *mailClient) play(ctx context.Context, w *work, around func(int, func() error) error) (string, error) {
+func (m *mailClient) play(ctx context.Context, w *work, around func(int, func() error) error) (string,
+	error) {
 	var seen strings.Builder
 	var err error
 	for i, name := range m.steps {
@@ -153,6 +154,8 @@ func (m *mailClient) plan(step, messages int) plan {
 	switch m.steps[step] {
 	case "seed", "state":
 		return plan{}
+	case "outage":
+		return plan{node: step % 3, fault: cutOff, after: 1, stay: true}
 	case "failover":
 		return plan{node: step % 3, fault: killed, after: messages / 2, stay: true}
 	}

@@ -1,9 +1,9 @@
 //go:build linux
 
 // Command clients runs popular S3 clients and libraries against a cluster of three real processes, two of
-// which are killed and restarted all the time. It compares what mail clients see there and at Dovecot. It also
-// runs the object-store tests of other projects. It prints a line for each, writes it into the docs, and ends
-// with a summary.
+// which are killed and restarted all the time. It compares what mail clients see there and at Dovecot. It
+// also runs the object-store tests of other projects. It prints a line for each, writes it into the docs, and
+// ends with a summary.
 //
 // DESIGN.md says what a client does, how to add one, and how to list a known failure of a suite.
 package main
@@ -48,7 +48,7 @@ func run(ctx context.Context) error {
 	flag.StringVar(&s.binary, "granary", "bin/granary", "path of the binary")
 	flag.StringVar(&s.wan, "wan", "bin/wan", "path of the binary of netsim/cmd/wan, for mail")
 	flag.StringVar(&s.cache, "cache", filepath.Join(cache, "granary-clients"), "where clients are installed")
-	flag.IntVar(&s.count, "files", 1000, "small files that each client stores, and messages of mbsync")
+	flag.IntVar(&s.count, "files", 1000, "small files that each client stores; messages for mbsync")
 	only := flag.String("only", "", "what to run, separated by commas; mail: all mail clients; empty: all of "+
 		strings.Join(labels(), ","))
 	keep := flag.Bool("keep", false, "keep data folders and logs")

@@ -24,7 +24,8 @@ type sites struct{ *cluster.Sites }
 func (s *scene) startSites(ctx context.Context, folder string, env []string) (sites, error) {
 	topology := netsim.Regular("mail", 3, 1, netsim.Path{Delay: 2 * time.Millisecond}, netsim.Path{})
 	env = append(env, "GRANARY_MAIL_IMAP_LISTEN="+imapAddress, "GRANARY_MAIL_LMTP_LISTEN="+lmtpAddress)
-	c, err := cluster.OnSites(ctx, cluster.Options{Binary: s.binary, Folder: folder, Env: env}, s.wan, topology)
+	nodes := cluster.Options{Binary: s.binary, Folder: folder, Env: env}
+	c, err := cluster.OnSites(ctx, nodes, s.wan, topology)
 	return sites{c}, err
 }
 

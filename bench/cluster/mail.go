@@ -11,6 +11,7 @@ func (n *Node) AddMailUser(ctx context.Context, address, password string, flags 
 	if err := os.WriteFile(file, []byte(password), 0o600); err != nil {
 		return err
 	}
-	_, err := n.Run(ctx, append([]string{"mail", "user", "add", address, "--password-file", file}, flags...)...)
+	args := []string{"mail", "user", "add", address, "--password-file", file}
+	_, err := n.Run(ctx, append(args, flags...)...)
 	return err
 }

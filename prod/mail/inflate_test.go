@@ -12,9 +12,10 @@ import (
 )
 
 // partialFlush is 13 commands of mbsync, in a block with its own codes, after a partial flush of zlib.
-const partialFlush = "7cd13d0e40501045e15e620f53d288f1ff4abc114210790a11fbdf86f656b7ffaa7354eec5cb64619c4525" +
-	"59f660d7de6fbe0f26c3e19fec345bdf2f8da30264416509b2a4b20259515983aca96c403654b6205b2a3b901d950ea4a35273" +
-	"4c9f73ab68f927c551ca4f29ae52feea17"
+const partialFlush = "" +
+	"7cd13d0e40501045e15e620f53d288f1ff4abc114210790a11fbdf86f656b7ffaa7354eec5cb6461" +
+	"9c452559f660d7de6fbe0f26c3e19fec345bdf2f8da30264416509b2a4b20259515983aca96c4036" +
+	"54b6205b2a3b901d950ea4a352734c9f73ab68f927c551ca4f29ae52feea17"
 
 // The client sends nothing more until it has the answers.
 func TestInflaterWaitsForNothingBeyondABlock(t *testing.T) {

@@ -89,11 +89,13 @@ func (s session) look() {
 	// These three are sent before any answer is read.
 	structures := s.Fetch(everyUID, &imap.FetchOptions{Envelope: true, Flags: true, RFC822Size: true,
 		InternalDate: true, BodyStructure: &imap.FetchItemBodyStructure{Extended: true}})
-	noodles := s.UIDSearch(&imap.SearchCriteria{Body: []string{"noodles"}}, &imap.SearchOptions{ReturnAll: true})
+	noodles := s.UIDSearch(&imap.SearchCriteria{Body: []string{"noodles"}},
+		&imap.SearchOptions{ReturnAll: true})
 	unseen := s.UIDSearch(&imap.SearchCriteria{NotFlag: []imap.Flag{imap.FlagSeen}},
 		&imap.SearchOptions{ReturnMin: true, ReturnMax: true, ReturnCount: true})
 	for _, m := range must(structures.Collect()) {
-		show(fmt.Sprint("message ", m.UID), flags(m), m.RFC822Size, m.InternalDate, m.Envelope, m.BodyStructure)
+		show(fmt.Sprint("message ", m.UID), flags(m), m.RFC822Size, m.InternalDate, m.Envelope,
+			m.BodyStructure)
 	}
 	found := must(unseen.Wait())
 	show("searches", must(noodles.Wait()).AllUIDs(), found.Min, found.Max, found.Count)

@@ -36,7 +36,8 @@ def look():
         show("trash", imap.find_special_folder(imapclient.imapclient.TRASH))
         show("status", sorted(imap.folder_status("Büro", ["MESSAGES", "UNSEEN", "UIDNEXT"]).items()))
         imap.select_folder("INBOX")
-        for uid, data in imap.fetch(imap.search(), ["ENVELOPE", "BODYSTRUCTURE", "INTERNALDATE", "RFC822.SIZE"]).items():
+        items = ["ENVELOPE", "BODYSTRUCTURE", "INTERNALDATE", "RFC822.SIZE"]
+        for uid, data in imap.fetch(imap.search(), items).items():
             show(f"message {uid}", *(f"{key.decode()} {value!r}" for key, value in sorted(data.items())))
         for query in ["UNSEEN", "SMALLER", 1000], ["OR", "FLAGGED", "ANSWERED"], ["TEXT", "Grüße"], ["CC", "eve"]:
             show(f"search {query}", imap.search(query, "UTF-8"))

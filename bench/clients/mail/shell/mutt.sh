@@ -51,7 +51,6 @@ resync() {
 	quit
 }
 
-# idle cannot pass by polling: imap_keepalive is 300 s, and with imap_idle Mutt sends no NOOP before.
 idle() {
 	start
 	deliver "Delivered during IDLE"
