@@ -20,12 +20,22 @@ import (
 	"granary/prod/mail"
 )
 
+// sevenBits fails a test if a connection has a byte beyond ASCII, which IMAP4rev1 does not allow in names.
+type sevenBits struct{ *testing.T }
+
+func (t sevenBits) Write(p []byte) (int, error) {
+	if slices.ContainsFunc(p, func(b byte) bool { return b > 127 }) {
+		t.Errorf("on the wire: %q", p)
+	}
+	return len(p), nil
+}
+
 // oldServer runs another IMAP server, and returns its address and a client of its user.
 func oldServer(t *testing.T) (string, *imapclient.Client) {
 	users := imapmemserver.New()
 	users.AddUser(imapmemserver.NewUser("old", "secret"))
-	server := imapserver.New(&imapserver.Options{InsecureAuth: true,
-		Caps: imap.CapSet{imap.CapIMAP4rev1: {}, imap.CapListExtended: {}},
+	server := imapserver.New(&imapserver.Options{InsecureAuth: true, DebugWriter: sevenBits{t},
+		Caps: imap.CapSet{imap.CapIMAP4rev1: {}, imap.CapIMAP4rev2: {}, imap.CapListExtended: {}},
 		NewSession: func(*imapserver.Conn) (imapserver.Session, *imapserver.GreetingData, error) {
 			return users.NewSession(), nil, nil
 		}})
@@ -36,6 +46,7 @@ func oldServer(t *testing.T) (string, *imapclient.Client) {
 	if err := c.Login("old", "secret").Wait(); err != nil {
 		t.Fatal(err)
 	}
+	delete(c.Caps(), imap.CapIMAP4rev2) // as OpenSource does
 	return l.Addr().String(), c
 }
 
@@ -104,9 +115,8 @@ func TestImport(t *testing.T) {
 	}
 }
 
-// TestImportFromGranary: names beyond ASCII are found at a server that offers IMAP4rev2 too, and a mailbox
-// with a special use goes to ours of that use.
-func TestImportFromGranary(t *testing.T) {
+// TestImportSpecialUse: a mailbox with a special use goes to ours of that use, whatever its name is.
+func TestImportSpecialUse(t *testing.T) {
 	r := newRig(t, nil)
 	from := must(r.store.Login(t.Context(), bob, password))
 	to := must(r.store.Login(t.Context(), alice, password))
