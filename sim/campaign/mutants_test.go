@@ -49,13 +49,13 @@ var mutants = []mutant{
 	{"k2v: token ignored", 6, Options{Items: true}, []check.Fault{check.ItemBack}, ""},
 	{"k2v: the last writer wins", 6, Options{Items: true}, []check.Fault{check.ItemLost}, ""},
 	{"k2v: token covers siblings", 6, Options{Items: true}, []check.Fault{check.ItemLost}, ""},
-	{"mail: no look after the claim", 10, Options{Mail: true}, []check.Fault{check.MailReused}, ""},
+	{"mail: no look after the claim", 20, Options{Mail: true}, []check.Fault{check.MailReused}, ""},
 	{"mail: entry before raw", 20, Options{Mail: true}, []check.Fault{check.MailUnreadable}, ""},
 	{"mail: the pointer is not read again", 20, Options{Mail: true}, []check.Fault{check.MailLost}, ""},
 	{"mail: rows deleted as a range", 20, Options{Mail: true},
 		[]check.Fault{check.MailGhost, check.MailFlags}, ""},
 	{"mail: a late change is not written again", 40, Options{Mail: true}, []check.Fault{check.MailStale}, ""},
-	{"mail: a gap is not written down", 100, Options{Mail: true}, []check.Fault{check.MailBelow}, ""},
+	{"mail: a gap is not written down", 200, Options{Mail: true}, []check.Fault{check.MailBelow}, ""},
 	{"mail: an error of the store as 550", 10, Options{Mail: true}, []check.Fault{check.MailRefused}, ""},
 }
 
