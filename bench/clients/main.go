@@ -49,7 +49,7 @@ func run(ctx context.Context) error {
 	flag.StringVar(&s.wan, "wan", "bin/wan", "path of the binary of netsim/cmd/wan, for mail")
 	flag.StringVar(&s.cache, "cache", filepath.Join(cache, "granary-clients"), "where clients are installed")
 	flag.IntVar(&s.count, "files", 1000, "small files that each client stores; messages for mbsync")
-	only := flag.String("only", "", "what to run, separated by commas; mail: all mail clients; empty: all of "+
+	only := flag.String("only", "", "what to run, separated by commas; mail: all of mail; empty: all of "+
 		strings.Join(labels(), ","))
 	keep := flag.Bool("keep", false, "keep data folders and logs")
 	flag.Parse()
