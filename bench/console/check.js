@@ -196,16 +196,30 @@ async function access(page, granary) {
 // reader finds a link used, and signs in with a token that may only read.
 async function reader(link, granary) {
   const page = await open(link);
+  const signIn = async name => {
+    await page.getByLabel("Token").fill(granary("token", "create", name, "--scope", "read").split("\n")[0]);
+    await press(page, "Sign in");
+    await sees(page, "Scope: read");
+  };
   await sees(page, "This link was used already");
   await inspect(page, "sign-in");
-  await page.getByLabel("Token").fill(granary("token", "create", "phone", "--scope", "read").split("\n")[0]);
-  await press(page, "Sign in");
+  await signIn("phone");
   await visit(page, "Buckets");
   await follow(page, "holidays");
   await sees(page, "Browsing objects needs the scope keys");
   assert.equal(await page.locator("main button").count(), 0);
   await press(page, "Sign out");
   await sees(page, "With a link");
+
+  // A reload asks only for the page's data, and that request notices a revoked token.
+  await signIn("tablet");
+  await visit(page, "Jobs");
+  granary("token", "delete", "tablet");
+  const asked = [];
+  page.on("request", request => asked.push(...(request.url().match(/\/v1\/.*/) ?? [])));
+  await page.reload();
+  await sees(page, "With a link");
+  assert.deepEqual(asked, ["/v1/jobs"]);
   await page.close();
 }
 

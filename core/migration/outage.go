@@ -6,8 +6,14 @@ import (
 	"granary/core/rt"
 )
 
+// standing is what a node can do for requests.
+type standing struct {
+	NodeProgress
+	reachable, hasRoom bool
+}
+
 // Needs returns what requests need now. Only nodes that are reachable answer, and only those that have room
-// store what is written.
+// store what is written. It asks that once for each node, so the result does not change later.
 //
 // A write needs the votes of the read set, so nodes that hold all acknowledged data. In the other live set it
 // needs to be stored.
@@ -15,31 +21,36 @@ func (s *State) Needs(reachable, hasRoom func(rt.NodeID) bool) outage.Cluster {
 	if s.Layout == nil {
 		return outage.Cluster{}
 	}
-	c := outage.Cluster{Global: s.needs(s.Global, reachable, reachable), Zones: outage.Zones(s.Layout)}
+	live := []*layout.Version{s.Layout}
 	if s.Migrating() {
-		c.Zones = outage.Zones(s.Before, s.Layout)
+		live = []*layout.Version{s.Before, s.Layout}
 	}
+	nodes := map[rt.NodeID]*standing{}
+	for _, v := range live {
+		for _, id := range v.StorageNodes() {
+			nodes[id] = &standing{s.Node(id), reachable(id), hasRoom(id)}
+		}
+	}
+	c := outage.Cluster{Global: needs(s.Global, nodes, false), Zones: outage.Zones(live...)}
 	for _, view := range s.Parts {
-		c.Parts = append(c.Parts, s.needs(view, reachable, func(id rt.NodeID) bool {
-			return reachable(id) && hasRoom(id)
-		}))
+		c.Parts = append(c.Parts, needs(view, nodes, true))
 	}
 	return c
 }
 
-// needs returns the quorums of a view. stores says which nodes store what is written.
-func (s *State) needs(v View, reachable, stores func(rt.NodeID) bool) (n outage.Needs) {
-	votes := func(set layout.Set, answers func(rt.NodeID) bool) func(rt.NodeID) bool {
-		return func(id rt.NodeID) bool { return answers(id) && s.Node(id).holds(set.Version, v.Step) }
-	}
+// needs returns the quorums of a view. room says that its writes need room.
+func needs(v View, nodes map[rt.NodeID]*standing, room bool) (n outage.Needs) {
 	read := v.ReadSet()
-	n.Read = outage.Quorum{Set: read.Reading(), Counts: votes(read, reachable)}
+	n.Read = outage.Quorum{Set: read.Reading(), Counts: func(id rt.NodeID) bool {
+		node := nodes[id]
+		return node.reachable && node.holds(read.Version, v.Step)
+	}}
 	for i, set := range v.Live {
-		counts := stores
-		if i == v.Read {
-			counts = votes(set, stores)
-		}
-		n.Write = append(n.Write, outage.Quorum{Set: set, Counts: counts})
+		n.Write = append(n.Write, outage.Quorum{Set: set, Counts: func(id rt.NodeID) bool {
+			node := nodes[id]
+			stores := node.reachable && (node.hasRoom || !room)
+			return stores && (i != v.Read || node.holds(set.Version, v.Step))
+		}})
 	}
 	return n
 }

@@ -33,7 +33,6 @@ func (c Cluster) Survey() Survey {
 	if s.Now == c.everything() {
 		return s
 	}
-	c.Global = c.Global.remembered()
 	more := map[Loss]Effect{} // in partitions, beyond what has stopped already
 	for _, p := range c.Parts {
 		now := p.effect(nobody)
@@ -54,20 +53,6 @@ func (c Cluster) Survey() Survey {
 		}
 	}
 	return s
-}
-
-// remembered returns n with quorums that ask only once whether a node counts.
-func (n Needs) remembered() Needs {
-	all := slices.Concat([]Quorum{n.Read}, n.Write)
-	for i, q := range all {
-		out := map[rt.NodeID]bool{}
-		for _, id := range slices.DeleteFunc(slices.Clone(q.Set.Nodes), q.Counts) {
-			out[id] = true
-		}
-		all[i].Counts = func(id rt.NodeID) bool { return !out[id] }
-	}
-	n.Read, n.Write = all[0], all[1:]
-	return n
 }
 
 // nodes returns the nodes of all quorums, some of them more than once.

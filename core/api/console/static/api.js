@@ -1,12 +1,13 @@
 // The admin API, and the token by which the page uses it.
 
 const scopes = ["read", "keys", "admin"];
-const secret = () => sessionStorage.token ?? localStorage.token;
 
-// session has the name and the scope of the token; null: nobody is signed in.
-export let session = null;
+// session returns the secret and the scope of the token; null: nobody is signed in. A token never changes its
+// scope, so no page waits to ask for it. The node checks the token with each request.
+export const session = () => JSON.parse(sessionStorage.session ?? localStorage.session ?? null);
+const secret = () => session()?.secret;
 
-export const may = scope => scopes.indexOf(session?.scope) >= scopes.indexOf(scope);
+export const may = scope => scopes.indexOf(session()?.scope) >= scopes.indexOf(scope);
 
 // path is a tag for templates. It escapes each value for a URL.
 export const path = (texts, ...values) => String.raw(texts, ...values.map(v => encodeURIComponent(v ?? "")));
@@ -30,30 +31,24 @@ export async function call(method, target, body, token = secret()) {
 
 export const get = target => call("GET", target);
 
-// resume finds the session of an earlier visit.
-export async function resume() {
-  session = secret() ? (session ?? (await get("session"))) : null;
-}
-
 // useLink begins a session, which all tabs share. It ends within hours.
 export async function useLink(code) {
-  const token = await call("POST", "session", undefined, code);
+  const { secret, scope } = await call("POST", "session", undefined, code);
   forget();
-  localStorage.token = token.secret;
+  localStorage.session = JSON.stringify({ secret, scope });
 }
 
 // useToken signs in with a token, which may be valid for years. So only this tab keeps it.
-export async function useToken(token) {
-  session = await call("GET", "session", undefined, token).catch(error => {
+export async function useToken(secret) {
+  const { scope } = await call("GET", "session", undefined, secret).catch(error => {
     throw error.status === 401 ? new Error("This token is unknown, or has expired.") : error;
   });
-  sessionStorage.token = token;
+  sessionStorage.session = JSON.stringify({ secret, scope });
 }
 
 export const signOut = () => call("DELETE", "session").finally(forget);
 
 function forget() {
-  session = null;
-  delete sessionStorage.token;
-  delete localStorage.token;
+  delete sessionStorage.session;
+  delete localStorage.session;
 }

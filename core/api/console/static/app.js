@@ -1,7 +1,7 @@
 // The frame: it signs in, and shows the page that the address names, as in #bucket?name=photos.
 // A page is a module. Its default export gets the parameters and returns elements. With live it is renewed.
 
-import { resume, session, signOut, useLink, useToken } from "./api.js";
+import { session, signOut, useLink, useToken } from "./api.js";
 import { attempt, button, command, complain, field, fill, h, nodes, refresh, say, title } from "./ui.js";
 
 const liveEvery = 5000; // ms
@@ -25,9 +25,10 @@ async function load() {
   }
   if (!parents.has(name) && ![...menu.children].some(a => a.hash === "#" + name)) name = "overview";
   for (const a of menu.children) a.ariaCurrent = a.hash === "#" + (parents.get(name) ?? name) ? "page" : null;
+  if (!session()) return { content: signIn() };
   try {
-    const [page] = await Promise.all([import(`./${name}.js`), resume()]);
-    return session ? { content: await page.default(params), live: page.live } : { content: signIn() };
+    const page = await import(`./${name}.js`);
+    return { content: await page.default(params), live: page.live };
   } catch (error) {
     return error.status === 401 ? { content: signIn() } : { error, live: true };
   }
@@ -71,16 +72,14 @@ function draw(content) {
   if (same && parts.length === old.length)
     parts.forEach((p, i) => p.isEqualNode(old[i]) || old[i].replaceWith(p));
   else fill(view, parts);
-  if (!same || menu.hidden === Boolean(session)) {
+  const scope = session()?.scope;
+  if (!same || menu.hidden === Boolean(scope)) {
     fill(
       document.getElementById("session"),
-      session && [
-        h("small", "Scope: " + session.scope),
-        button("Sign out", () => signOut().finally(refresh), "link"),
-      ],
+      scope && [h("small", "Scope: " + scope), button("Sign out", () => signOut().finally(refresh), "link")],
     );
   }
-  menu.hidden = !session;
+  menu.hidden = !scope;
   shown = location.hash;
   document.title = view.querySelector("h1").textContent + " · granary";
   controls()[same ? focus : 0]?.focus({ preventScroll: true });
