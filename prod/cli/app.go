@@ -43,6 +43,8 @@ type app struct {
 	ctx     context.Context
 	fromDev bool // the node that starts was a --dev store
 	dev     bool // the command starts a --dev store, which the service of the machine does not concern
+
+	signals chan os.Signal // see untilSignal
 }
 
 // usageError is a fault of the command line or the configuration.

@@ -109,8 +109,12 @@ func (a *app) thenLoad(b *admin.Backup, found func(*client, admin.Offer) (admin.
 	admin.Offer) (admin.Status, error) {
 	return func(server *client, o admin.Offer) (s admin.Status, err error) {
 		var refused *admin.Error
-		if s, err = found(server, o); err != nil && !(errors.As(err, &refused) &&
-			refused.Code == "in_cluster") {
+		if s, err = found(server, o); errors.As(err, &refused) && refused.Code == "in_cluster" {
+			if err = server.call(a.ctx, "GET", "/v1/status", nil, &s); err == nil {
+				s = a.greet(server, s, "This node is in a cluster already.\n")
+			}
+		}
+		if err != nil {
 			return s, err
 		}
 		a.tell("\nThe former cluster had these nodes:\n")

@@ -29,10 +29,11 @@ func (c initCmd) fromDev(a *app, loaded *config.Loaded) error {
 		}
 		err = errors.Join(a.keep(loaded), daemon.LeaveDev(loaded.Config.Data.Folder),
 			server.call(a.ctx, "GET", "/v1/status", nil, &s))
-		if err != nil || a.JSON {
+		if err != nil {
 			return s, err
 		}
-		a.printf("The --dev store is now the first node of a cluster, with its data and its access key.\n")
+		s = a.greet(server, s,
+			"The --dev store is now the first node of a cluster, with its data and its access key.\n")
 		return s, a.invite(server, s, c.Replicas-1)
 	})
 }

@@ -108,6 +108,14 @@ func (p *process) await(pattern string) []string {
 	}
 }
 
+// beginsWith checks the first line that is no line of the log.
+func (p *process) beginsWith(want string) {
+	p.t.Helper()
+	if got := p.await(`(?m)^[a-zA-Z]+ .*\n`)[0]; !strings.HasPrefix(got, want) {
+		p.t.Errorf("%v begins with %q, want %q", p.cmd.Args[1:], got, want)
+	}
+}
+
 // exit waits for the end, and returns the exit code and the output.
 func (p *process) exit() (int, string) {
 	p.t.Helper()
@@ -293,6 +301,7 @@ func TestThreeCommands(t *testing.T) {
 		t.Fatalf("init printed tokens %q, want two", tokens)
 	}
 	first.await("2 more nodes needed")
+	first.beginsWith("survives the loss of: nothing yet; with 2 more machines")
 	if code, text := run(t, dir, "key", "create", "early", "--data", "a").exit(); code != ExitFailed ||
 		!strings.Contains(text, "2 more nodes needed") {
 		t.Errorf("a key before the cluster is complete: exit %d: %s", code, text)
@@ -300,7 +309,8 @@ func TestThreeCommands(t *testing.T) {
 	second := run(t, dir, "join", tokens[0], "--zone", "lyon", "--data", "b", "--s3-listen", "127.0.0.1:0",
 		"--advertise",
 		freePort(t))
-	second.await("Joined the cluster")
+	second.await("! nodes \\S+ and \\S+ share the name") // that of this machine
+	second.beginsWith("survives the loss of: nothing yet; with another machine")
 	used := run(t, dir, "join", tokens[0], "--zone", "lyon", "--data", "x", "--s3-listen", "127.0.0.1:0",
 		"--peers-listen",
 		"127.0.0.1:0")
@@ -311,7 +321,8 @@ func TestThreeCommands(t *testing.T) {
 		"--advertise",
 		freePort(t))
 	third.await("Joined the cluster")
-	third.signal(syscall.SIGTERM) // while it waits for the first layout
+	third.beginsWith("survives the loss of: ")
+	third.signal(syscall.SIGTERM)
 	if code, text := third.exit(); code != 0 {
 		t.Errorf("a member that was stopped at once: exit %d: %s", code, text)
 	}

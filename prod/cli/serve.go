@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -78,18 +79,28 @@ func (a *app) tellSystemd() error {
 var errInterrupted = errors.New("stopped by a signal before the node was ready; its stored data is intact")
 
 // untilSignal cancels a.ctx on SIGINT and SIGTERM, so that a node that is starting is closed in order.
-// release ends that, and returns errInterrupted if a signal came.
+// release ends that, and returns errInterrupted if a signal came. Else a later signal waits in a.signals for
+// the node.
 func (a *app) untilSignal() (release func() error) {
-	whole := a.ctx
-	ctx, stop := signal.NotifyContext(whole, syscall.SIGINT, syscall.SIGTERM)
-	a.ctx = ctx
-	return func() error {
-		told := ctx.Err() != nil && whole.Err() == nil
-		stop()
-		if a.ctx = whole; told {
-			return errInterrupted
+	whole, signals := a.ctx, make(chan os.Signal, 2)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	ctx, cancel := context.WithCancel(whole)
+	a.ctx, a.signals = ctx, signals
+	result := make(chan error, 1)
+	go func() {
+		select {
+		case <-signals:
+			signal.Stop(signals)
+			result <- errInterrupted
+			cancel()
+		case <-ctx.Done():
+			result <- nil
 		}
-		return nil
+	}()
+	return func() error {
+		cancel()
+		a.ctx = whole
+		return <-result
 	}
 }
 
@@ -112,7 +123,7 @@ func (a *app) start(loaded *config.Loaded, dev bool) (*daemon.Daemon, error) {
 	usual("web.listen", config.WebPort, &c.Web.Listen)
 	usual("admin.listen", config.AdminPort, &c.Admin.Listen)
 	return daemon.Start(a.ctx, daemon.Options{Config: c, Dev: dev, Version: Version(), Log: a.Err,
-		FromDev: a.fromDev, Joined: func() error { return a.keep(loaded) }})
+		FromDev: a.fromDev, Signals: a.signals, Joined: func() error { return a.keep(loaded) }})
 }
 
 // welcome prints how to use a --dev store.
@@ -179,10 +190,10 @@ func (c initCmd) Run(a *app) error {
 	found := func(server *client, o admin.Offer) (s admin.Status, err error) {
 		o.Gateway = c.Gateway
 		in := admin.Init{Params: params, Offer: o}
-		if err = server.call(a.ctx, "POST", "/v1/init", in, &s); err != nil || a.JSON {
+		if err = server.call(a.ctx, "POST", "/v1/init", in, &s); err != nil {
 			return s, err
 		}
-		a.printf("Created a cluster with %s. This node is its first.\n",
+		s = a.greet(server, s, "Created a cluster with %s. This node is its first.\n",
 			plural(c.Replicas, "replica"))
 		missing := c.Replicas
 		if !c.Gateway {
@@ -198,7 +209,7 @@ func (c initCmd) Run(a *app) error {
 
 // invite prints a join command for each machine that is missing.
 func (a *app) invite(server *client, s admin.Status, missing int) error {
-	if missing < 1 {
+	if missing < 1 || a.JSON {
 		return nil
 	}
 	a.printf("\n%s needed. Run one of these on each. Each token works once, within an "+
@@ -246,12 +257,11 @@ func (c joinCmd) Run(a *app) error {
 	}
 	return a.member(c.settings, &token, func(server *client, o admin.Offer) (s admin.Status, err error) {
 		o.Gateway = c.Gateway
-		if err = server.call(a.ctx, "POST", "/v1/join", admin.Join{Token: word, Offer: o}, &s); err == nil &&
-			!a.JSON {
-			a.printf("Joined the cluster through %s; it has %s now.\n", token.Addr,
-				plural(len(s.Nodes), "node"))
+		if err = server.call(a.ctx, "POST", "/v1/join", admin.Join{Token: word, Offer: o}, &s); err != nil {
+			return s, err
 		}
-		return s, err
+		return a.greet(server, s, "Joined the cluster through %s; it has %s now.\n", token.Addr,
+			plural(len(s.Nodes), "node")), nil
 	})
 }
 
@@ -274,7 +284,7 @@ func (a *app) member(s settings, token *membership.Token,
 		if err != nil {
 			return err
 		}
-		if err := a.joined(a.awaitLayout(server, now)); err != nil || a.JSON || now.Console.URL == "" {
+		if err := a.joined(now); err != nil || a.JSON || now.Console.URL == "" {
 			return err
 		}
 		a.printf("\n")
@@ -302,7 +312,7 @@ func (a *app) member(s settings, token *membership.Token,
 	now, err = act(server, offer(loaded.Config))
 	isMember := err == nil
 	if isMember {
-		err = a.joined(a.awaitLayout(server, now))
+		err = a.joined(now)
 	}
 	told := release()
 	if told != nil && !isMember {
@@ -394,8 +404,18 @@ func (a *app) keep(loaded *config.Loaded) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// awaitLayout waits a moment for the first layout if the cluster has enough nodes for one. It returns the
-// last status.
+// greet prints the first lines of a new member: what may fail now, then a greeting. It returns the status
+// that it went by.
+func (a *app) greet(server *client, s admin.Status, format string, args ...any) admin.Status {
+	if s = a.awaitLayout(server, s); !a.JSON {
+		a.survival(s.Survival)
+		a.printf(format, args...)
+	}
+	return s
+}
+
+// awaitLayout waits a moment for the first layout if the cluster has enough nodes for one, and until the node
+// knows what may fail. It returns the last status.
 func (a *app) awaitLayout(server *client, s admin.Status) admin.Status {
 	for range layoutPolls {
 		stores := 0
@@ -404,7 +424,8 @@ func (a *app) awaitLayout(server *client, s admin.Status) admin.Status {
 				stores++
 			}
 		}
-		if s.Ready || s.Cluster == nil || stores < s.Cluster.Replicas {
+		known := s.Survival == nil || s.Survival.Loss != ""
+		if s.Ready && known || s.Cluster == nil || stores < s.Cluster.Replicas {
 			break
 		}
 		select {
@@ -434,8 +455,8 @@ func (a *app) joined(s admin.Status) error {
 			return n.Self && n.Capacity > 0 && n.Partitions == 0
 		})
 		inUse := s.Stored != nil && s.Stored.Buckets > 0
+		a.warnings(admin.SharedNames(s.Nodes))
 		a.printf("\n")
-		a.survival(s.Survival)
 		switch {
 		case s.Ready && a.fromDev:
 			a.printf("S3 is served at %s. The data has one copy until two more nodes have joined.\n",

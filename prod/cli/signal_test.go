@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/signal"
 	"syscall"
 	"testing"
 )
 
 // TestSignalWhileStarting: a signal cancels the start of a node, not the process, and only until the node
-// serves.
+// serves. A signal after that waits for the node.
 func TestSignalWhileStarting(t *testing.T) {
 	whole := context.Background()
 	a := &app{ctx: whole}
@@ -24,4 +25,9 @@ func TestSignalWhileStarting(t *testing.T) {
 	if err := a.untilSignal()(); err != nil {
 		t.Errorf("release = %v without a signal", err)
 	}
+	defer signal.Stop(a.signals)
+	if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	<-a.signals
 }

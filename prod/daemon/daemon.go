@@ -56,6 +56,8 @@ type Options struct {
 	Exit func(code int)
 	// Joined, if not nil, keeps the settings when the node has become a member of a cluster.
 	Joined func() error
+	// Signals has the signals that came before Run, and room for two. nil: none came.
+	Signals chan os.Signal
 }
 
 // Daemon is a running node. Start makes it; Stop ends it.

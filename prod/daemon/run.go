@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,7 +33,7 @@ func (d *Daemon) restarter() func() {
 // Errors: ErrRestart, a listener's, or that something was cut.
 func (d *Daemon) Run(ctx context.Context) error {
 	tuneGarbage(d.env.Background())
-	signals := make(chan os.Signal, 2)
+	signals := cmp.Or(d.opts.Signals, make(chan os.Signal, 2))
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
 	defer signal.Stop(signals)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -23,6 +24,24 @@ func (h *Handler) listNodes(r request, _ none) ([]Node, error) {
 		list = []Node{}
 	}
 	return list, nil
+}
+
+// SharedNames returns a warning for each name that several members have, in the order of names.
+func SharedNames(nodes []Node) (warnings []string) {
+	ids := map[string][]string{}
+	for _, n := range nodes {
+		if n.Name != "" && !n.Removed {
+			ids[n.Name] = append(ids[n.Name], fmt.Sprintf("%.8s", n.ID))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(ids)) {
+		if len(ids[name]) > 1 {
+			warnings = append(warnings, fmt.Sprintf("nodes %s share the name %s, so commands need their ids: "+
+				"give each its own name under [node] in its granary.toml, and restart it",
+				listNames(ids[name]), name))
+		}
+	}
+	return warnings
 }
 
 // find returns the member with an id, a prefix of an id, or a name. Members that were removed leave their

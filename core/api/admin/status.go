@@ -27,6 +27,7 @@ func (h *Handler) status(r request, _ none) (Status, error) {
 			Error: f.DiskError, Disks: f.Disks, Encrypted: f.Encrypted},
 		Nodes: h.nodes(f, c), Warnings: append(warnings(f, c), h.disksOfOthers(c)...),
 	}
+	s.Warnings = append(s.Warnings, SharedNames(s.Nodes)...)
 	var err error
 	if s.Survival, err = h.survival(f, c); err != nil {
 		return s, err

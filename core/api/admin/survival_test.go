@@ -197,3 +197,17 @@ func TestStopCheck(t *testing.T) {
 		}
 	}
 }
+
+// TestSharedNames: the status warns of members with one name. A removed member leaves its name to others.
+func TestSharedNames(t *testing.T) {
+	w := clusterOf(t, 3, "paris", "lyon", "lille")
+	for _, removed := range []bool{false, true} {
+		w.change(1, func(n *membership.NodeStatus) { n.Member.Name, n.Removed = "paris-1", removed })
+		var s Status
+		w.must(t, "GET", "/v1/status", "", &s)
+		text := strings.Join(s.Warnings, "\n")
+		if strings.Contains(text, "nodes aeaaaaaa and aiaaaaaa share the name paris-1") == removed {
+			t.Errorf("removed %v: %q", removed, text)
+		}
+	}
+}
