@@ -33,6 +33,23 @@ func TestGrowth(t *testing.T) {
 
 // A disk that is smaller than the capacity, or that other programs fill, limits the node.
 func TestSmallDisk(t *testing.T) {
+	for name, c := range map[string]struct {
+		used, diskFree, diskTotal int64
+		want                      Fill
+	}{
+		"a small disk":           {90, 10, 100, Fill{Free: 10, Percent: 90}},
+		"an older node":          {90, 10, 0, Fill{Free: 10, Percent: 90}},
+		"others fill the disk":   {1, 100, 1000, Fill{Free: 100, Other: 899, Percent: 90}},
+		"others leave nothing":   {0, 0, 1000, Fill{Other: 1000, Percent: 100}},
+		"others fill a big disk": {0, 250, 9000, Fill{Free: 250, Other: 750, Percent: 75}},
+		"others leave enough":    {100, 2000, 9000, Fill{Free: 900, Percent: 10}},
+	} {
+		c.want.Capacity, c.want.Used = 1000, c.used
+		r := report{Blocks: c.used, DiskFree: c.diskFree, DiskTotal: c.diskTotal, Counted: true}
+		if got := r.fill(1000); got != c.want || got.plus(got).Percent != got.Percent {
+			t.Errorf("%s: %+v, want %+v; a site of two: %+v", name, got, c.want, got.plus(got))
+		}
+	}
 	got := report{Blocks: 80, Metadata: 10, DiskFree: 10, Growth: 4, Counted: true}.fill(1000)
 	if want := (Fill{Capacity: 1000, Used: 90, Free: 10, Percent: 90, Days: 3, growth: 4}); got != want {
 		t.Errorf("%+v, want %+v", got, want)

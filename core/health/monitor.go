@@ -137,7 +137,7 @@ func (m *Monitor) Fill(ctx context.Context) Fill {
 func (m *Monitor) measure(ctx context.Context) report {
 	disk, err := m.Disk.Usage(ctx) // the status shows the error
 	return report{Blocks: m.Blocks.Used(), Metadata: m.metadata.Load(), DiskFree: disk.Free,
-		Growth: m.growth.Load(), Counted: m.counted.Load() && err == nil}
+		DiskTotal: disk.Total, Growth: m.growth.Load(), Counted: m.counted.Load() && err == nil}
 }
 
 func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_ *report, err error) {

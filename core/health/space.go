@@ -38,8 +38,10 @@ type Fill struct {
 	Capacity int64 `json:"capacity_bytes"`
 	Used     int64 `json:"used_bytes"` // by blocks and metadata
 	// Free is what is left of the capacity, or of the disks if that is less.
-	Free    int64 `json:"free_bytes"`
-	Percent int   `json:"percent"` // Used of Used + Free
+	Free int64 `json:"free_bytes"`
+	// Other is the part of the capacity that other files on the disks take, with the disks' reserve.
+	Other   int64 `json:"other_bytes,omitempty"`
+	Percent int   `json:"percent"` // Used + Other, of Used + Other + Free
 	// Days is the time until it is full, rounded up, at the growth of the last week. Absent: it is full, does
 	// not grow, or was not watched for long enough.
 	Days int `json:"days_left,omitempty"`
@@ -75,6 +77,8 @@ type report struct {
 	Lacking []layout.Prefix `cbor:"6,keyasint,omitempty"`
 	// Awaiting has those of them with a missing block that another replica may hold.
 	Awaiting []layout.Prefix `cbor:"7,keyasint,omitempty"`
+	// DiskTotal is the size of the disks in bytes; 0 from a node of an older version.
+	DiskTotal int64 `cbor:"8,keyasint,omitempty"`
 
 	failed bool // the node is connected but did not tell, so it may lack anything
 }
@@ -82,13 +86,15 @@ type report struct {
 // fill returns how full a node with a capacity is.
 func (r report) fill(capacity int64) Fill {
 	used := r.Blocks + r.Metadata
-	return Fill{Capacity: capacity, Used: used, Free: max(0, min(capacity-used, r.DiskFree)),
+	free := max(0, min(capacity-used, r.DiskFree))
+	other := max(0, min(capacity, r.DiskTotal)-used-free)
+	return Fill{Capacity: capacity, Used: used, Free: free, Other: other,
 		growth: r.Growth, Unknown: !r.Counted}.derived()
 }
 
 func (f Fill) plus(o Fill) Fill {
 	return Fill{Capacity: f.Capacity + o.Capacity, Used: f.Used + o.Used, Free: f.Free + o.Free,
-		growth: f.growth + o.growth, Unknown: f.Unknown || o.Unknown}.derived()
+		Other: f.Other + o.Other, growth: f.growth + o.growth, Unknown: f.Unknown || o.Unknown}.derived()
 }
 
 // derived returns f with the fields that follow from the others.
@@ -96,7 +102,7 @@ func (f Fill) derived() Fill {
 	if f.Unknown {
 		return Fill{Capacity: f.Capacity, Unknown: true}
 	}
-	f.Percent = int(scale(f.Used, 100, max(1, f.Used+f.Free)))
+	f.Percent = int(scale(f.Used+f.Other, 100, max(1, f.Used+f.Other+f.Free)))
 	if f.growth > 0 && f.Free/f.growth < forecastMax {
 		f.Days = int((f.Free + f.growth - 1) / f.growth)
 	}

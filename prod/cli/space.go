@@ -20,7 +20,7 @@ func (c usageCmd) Run(a *app) error {
 	}
 	return a.print(f, func() {
 		a.room(f.Space)
-		t := a.table("\nSITE", "NODE", "CAPACITY", "USED", "FREE", "FULL", "DAYS LEFT")
+		t := a.table("\nSITE", "NODE", "CAPACITY", "USED", "OTHER FILES", "FREE", "FULL", "DAYS LEFT")
 		for _, site := range f.Sites {
 			t.fill(site.Zone, "(all)", site.Fill)
 			for _, n := range f.Nodes {
@@ -55,14 +55,14 @@ func (a *app) room(s *health.Space) {
 // fill adds the row of a site or a node.
 func (t *table) fill(site, node string, f health.Fill) {
 	if f.Unknown {
-		t.row(site, node, approx(f.Capacity), "not known", "", "", "")
+		t.row(site, node, approx(f.Capacity), "not known", "", "", "", "")
 		return
 	}
 	days := ""
 	if f.Days > 0 {
 		days = fmt.Sprint(f.Days)
 	}
-	t.row(site, node, approx(f.Capacity), approx(f.Used), approx(f.Free),
+	t.row(site, node, approx(f.Capacity), approx(f.Used), approx(f.Other), approx(f.Free),
 		fmt.Sprintf("%d %%", f.Percent), days)
 }
 

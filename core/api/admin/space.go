@@ -92,8 +92,11 @@ func spaceWarnings(s *health.Space) []string {
 			text += fmt.Sprintf(", and will be full within %d days", n.Days)
 		}
 		remedy := "enlarge its disks"
-		if n.Used+n.Free >= n.Capacity {
+		switch {
+		case n.Used+n.Free >= n.Capacity:
 			remedy = "raise its capacity by granary layout assign " + n.Name + " --capacity SIZE"
+		case n.Other > n.Used:
+			remedy = "remove other files from its disks, which take more there than granary"
 		}
 		list = append(list, text+": delete objects, add a node, or "+remedy)
 	}

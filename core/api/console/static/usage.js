@@ -71,6 +71,7 @@ const use = (name, f) =>
       h(
         "small",
         `${size(f.used_bytes)} used, ${size(f.free_bytes)} free`,
+        f.other_bytes && `, ${size(f.other_bytes)} of other files`,
         f.days_left && `, full in ${count(f.days_left, "day")}`,
       ),
   );
