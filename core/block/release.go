@@ -72,19 +72,21 @@ func (s *Store) release(ctx context.Context, owner Owner, page []Hash) error {
 // live set of each block. If a replica refuses an old plan, mark learns the newer layout and repeats the
 // call.
 func (s *Store) mark(ctx context.Context, page []Hash, call func(context.Context, share) error) error {
-	asked, views, err := s.byReplica(page)
-	for err == nil {
-		fails, failed := s.markAt(ctx, page, asked, views, call)
-		if failed == nil || !quorum.Learn(ctx, s.topology, fails) {
-			return failed
+	for {
+		asked, views, err := s.byReplica(page)
+		if err != nil {
+			return err
+		}
+		replanned := func() bool {
+			_, now, err := s.byReplica(page)
+			return err == nil && !slices.EqualFunc(now, views, samePlan)
+		}
+		fails, err := s.markAt(ctx, page, asked, views, call)
+		if err == nil || !quorum.Learn(ctx, s.topology, fails, replanned) {
+			return err
 		}
 		s.env.Sometimes("references marked again with a newer layout", true)
-		old := views
-		if asked, views, err = s.byReplica(page); err == nil && slices.EqualFunc(views, old, samePlan) {
-			return failed
-		}
 	}
-	return err
 }
 
 func samePlan(a, b migration.View) bool { return a.Plan() == b.Plan() }

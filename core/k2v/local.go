@@ -11,6 +11,7 @@ import (
 	"granary/core/crdt"
 	"granary/core/hlc"
 	"granary/core/migration"
+	"granary/core/quorum"
 	"granary/core/rpc"
 	"granary/core/rt"
 	"granary/core/table"
@@ -25,10 +26,15 @@ func (s *Store) handleStore(ctx context.Context, _ rt.NodeID, req *storeRequest)
 	}
 	resp := &storeResponse{Written: make([]written, len(req.Writes))}
 	var parts []mergePart
-	err := s.tables.Change(ctx, func(rows func([]byte) *table.Tx) (err error) {
-		l := &local{Store: s, rows: rows}
-		parts, err = l.write(req.Writes, resp.Written)
-		return err
+	// This node plans the write, so its own fence may refuse it.
+	view := func() (migration.View, error) { return s.viewOf(itemPK(req.Writes[0].Bucket, req.Writes[0].PK)) }
+	err := quorum.Planned(ctx, s.env, s.topology, view, func(migration.View) ([]quorum.Failure, error) {
+		err := s.tables.Change(ctx, func(rows func([]byte) *table.Tx) (err error) {
+			l := &local{Store: s, rows: rows}
+			parts, err = l.write(req.Writes, resp.Written)
+			return err
+		})
+		return []quorum.Failure{{Node: s.env.Self(), Err: err}}, err
 	})
 	if err != nil {
 		return nil, err

@@ -124,11 +124,8 @@ func (s *Store) merge(ctx context.Context, m *mergeCall, subject string) error {
 // replanned learns the layout of a replica that refused an older one, and reports whether the items have
 // other replicas now. That holds for all or none, since all had the same plan.
 func (s *Store) replanned(ctx context.Context, m *mergeCall, tally *quorum.Tally) bool {
-	if !quorum.Learn(ctx, s.topology, tally.Failures()) {
-		return false
-	}
-	view, err := s.viewOf(m.Parts[0].PK)
-	return err == nil && view.Plan() != m.Plan
+	current := func() (migration.View, error) { return s.viewOf(m.Parts[0].PK) }
+	return quorum.Learn(ctx, s.topology, tally.Failures(), quorum.Replanned(m.Plan, current))
 }
 
 // mergeAt sends items to the replicas and counts their answers. W replicas of the planned set must be in

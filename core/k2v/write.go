@@ -232,9 +232,7 @@ func (s *Store) send(ctx context.Context, g *group, earlier bool) error {
 // outdated learns the layout of a node that refused this node's, and reports whether a group must be
 // dispatched again.
 func (s *Store) outdated(ctx context.Context, g *group, node rt.NodeID) bool {
-	if s.topology.Learn(ctx, node) != nil {
-		return false
-	}
+	_ = s.topology.Learn(ctx, node) // the layout may have come all the same
 	w := &g.writes[g.index[0]]
 	view, err := s.viewOf(itemPK(w.Bucket, w.PK))
 	return err == nil && view.Plan() != g.view.Plan()

@@ -243,7 +243,7 @@ func (c *Cluster) change(ctx context.Context, f func(document, hlc.Stamp) (docum
 	if err != nil {
 		return err
 	}
-	changed, err := c.commit(ctx, doc.Join(delta))
+	changed, err := c.commit(doc.Join(delta))
 	if err != nil || !changed {
 		return err
 	}
@@ -291,7 +291,7 @@ func (c *Cluster) merge(ctx context.Context, from rt.NodeID, theirs document) (b
 		}
 		c.verify(theirs.Layout, doc.Layout)
 	}
-	return c.commit(ctx, doc.Join(theirs))
+	return c.commit(doc.Join(theirs))
 }
 
 // verify computes a peer's layout again, if it follows the version that this node knows. A different result
@@ -308,8 +308,9 @@ func (c *Cluster) verify(theirs, ours *layout.Version) {
 // commit stores a document, and uses it from then on. The caller holds c.write.
 //
 // The guard changes in the same transaction. So every write that was planned without the new layout is either
-// in the store before any later read, or refused.
-func (c *Cluster) commit(ctx context.Context, after document) (changed bool, err error) {
+// in the store before any later read, or refused. commit has no context: a transaction that was abandoned
+// might still be stored, and leave the guard ahead of the document in use.
+func (c *Cluster) commit(after document) (changed bool, err error) {
 	before, cache := c.snapshot()
 	after = c.signed(before, after)
 	form := encode(after)
@@ -326,7 +327,7 @@ func (c *Cluster) commit(ctx context.Context, after document) (changed bool, err
 		return false, err
 	}
 	guard := c.guardOf(next)
-	err = c.store.Update(ctx, func(w kv.Writer) error {
+	err = c.store.Update(c.env.Background(), func(w kv.Writer) error {
 		w.Put(keyDocument, sealed)
 		guard.Put(w)
 		return nil

@@ -32,6 +32,8 @@ type gossipRequest struct {
 	Digest  [32]byte        `cbor:"1,keyasint"`
 	Doc     cbor.RawMessage `cbor:"2,keyasint,omitempty"`
 	Version string          `cbor:"3,keyasint,omitempty"` // of the asker's program
+	// Refused says that the answerer has refused a request of the asker for its old layout.
+	Refused bool `cbor:"4,keyasint,omitempty"`
 }
 
 type gossipResponse struct {
@@ -66,6 +68,11 @@ func encode(d document) encoded {
 func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipRequest) (*gossipResponse,
 	error) {
 	c.noteVersion(from, req.Version)
+	if req.Refused {
+		if err := c.awaitCommit(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if _, cache := c.snapshot(); len(req.Doc) > 0 && cache.digest != req.Digest {
 		changed, err := c.mergeRaw(ctx, from, req.Doc)
 		if err != nil {
@@ -86,13 +93,18 @@ func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipR
 // exchange makes the documents of this node and a peer equal (push-pull gossip). If full is true, the first
 // message has the whole document, not only its digest.
 func (c *Cluster) exchange(ctx context.Context, peer rt.NodeID, full bool) error {
-	ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
-	defer cancel()
 	_, cache := c.snapshot()
 	req := &gossipRequest{Digest: cache.digest, Version: c.program.Version}
 	if full {
 		req.Doc = cache.raw
 	}
+	return c.exchangeFrom(ctx, peer, req)
+}
+
+// exchangeFrom is exchange with a given first message.
+func (c *Cluster) exchangeFrom(ctx context.Context, peer rt.NodeID, req *gossipRequest) error {
+	ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
+	defer cancel()
 	start := c.env.Now()
 	resp, err := methodGossip.Call(ctx, c.endpoint, peer, req)
 	if err != nil {
@@ -101,7 +113,7 @@ func (c *Cluster) exchange(ctx context.Context, peer rt.NodeID, full bool) error
 	if err := c.onAnswer(ctx, peer, resp, c.env.Now()-start); err != nil || len(resp.Doc) == 0 {
 		return err
 	}
-	_, cache = c.snapshot()
+	_, cache := c.snapshot()
 	if cache.digest == blake3.Sum256(resp.Doc) {
 		return nil
 	}
@@ -227,12 +239,25 @@ func (c *Cluster) exchangeWith(peers []rt.NodeID, full bool) {
 	}
 }
 
-// Learn fetches the cluster document of a node that refused a request because of an old layout.
+// Learn fetches the cluster document of a node that refused a request because of an old layout. The node
+// may be this one. The document is at least as new as the guard that refused.
 func (c *Cluster) Learn(ctx context.Context, node rt.NodeID) error {
 	if node == c.env.Self() {
-		return nil
+		return c.awaitCommit(ctx)
 	}
-	return c.exchange(ctx, node, false)
+	_, cache := c.snapshot()
+	return c.exchangeFrom(ctx, node,
+		&gossipRequest{Digest: cache.digest, Version: c.program.Version, Refused: true})
+}
+
+// awaitCommit waits for the change of the document that is in progress. Its guard refuses requests from its
+// transaction on, but its document is in use only a moment later.
+func (c *Cluster) awaitCommit(ctx context.Context) error {
+	if err := c.write.Lock(ctx); err != nil {
+		return err
+	}
+	c.write.Unlock()
+	return nil
 }
 
 // OnChange registers a function that is called at each change of the document. Call it before Start.

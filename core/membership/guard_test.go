@@ -10,6 +10,7 @@ import (
 	"granary/core/kv"
 	"granary/core/layout"
 	"granary/core/migration"
+	simnet "granary/sim/net"
 	"granary/sim/sched"
 )
 
@@ -212,5 +213,39 @@ func TestStragglerAfterMigration(t *testing.T) {
 	check(layout.LastStep)
 	if plan, err := m.c.GlobalView(); err != nil || plan.Step != 0 {
 		t.Errorf("step %d though all are in sync, %v", plan.Step, err)
+	}
+}
+
+// TestStoryAbandonedCommit: a node fetches a newer layout for a request, whose time ends during the commit.
+// The store has the new fence then, so the node must use the new document. Else it would refuse its own
+// plans, and lower the fence with its next change.
+func TestStoryAbandonedCommit(t *testing.T) {
+	w := newTestCluster(t, 0, 3)
+	w.form(3)
+	w.run(10 * time.Second)
+	first, late := w.machines[0], w.machines[1]
+	if err := w.net.Model().Isolate(late.zone); err != nil {
+		t.Fatal(err)
+	}
+	w.must(first, func(ctx context.Context, c *Cluster) error {
+		role := first.role()
+		role.Node, role.Capacity = c.env.Self(), 2*role.Capacity
+		if err := c.Stage(ctx, role); err != nil {
+			return err
+		}
+		_, err := c.Apply(ctx)
+		return err
+	})
+	newer, _ := first.c.snapshot()
+	w.commit = time.Second
+	w.must(late, func(ctx context.Context, c *Cluster) error {
+		short, cancel := c.env.WithTimeout(ctx, w.commit/2)
+		defer cancel()
+		_, _ = c.merge(short, simnet.PeerOf(first.id), newer)
+		return c.env.Sleep(ctx, w.commit)
+	})
+	g, _ := migration.ReadGuard(late.image.Reader())
+	if uses := late.c.LayoutNumber(); g.Newest != newer.Number() || uses != g.Newest {
+		t.Errorf("of version %d, the fence is at %d, and the node uses %d", newer.Number(), g.Newest, uses)
 	}
 }

@@ -222,7 +222,7 @@ func (c *Cluster) trust(ctx context.Context) error {
 	c.lock.Unlock()
 	_, cache := c.snapshot()
 	guard := c.guardOf(cache)
-	return c.store.Update(ctx, func(w kv.Writer) error { guard.Put(w); return nil })
+	return c.store.Update(c.env.Background(), func(w kv.Writer) error { guard.Put(w); return nil })
 }
 
 // guardOf returns the guard that follows from a document and from the state of this node's store.

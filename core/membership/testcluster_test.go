@@ -29,6 +29,8 @@ type testCluster struct {
 	decided map[string][]byte
 	// stay keeps machines from doing their part in a migration.
 	stay bool
+	// commit is how long a commit of a store takes.
+	commit time.Duration
 	// rolledBack is called if a store is found to be rolled back.
 	rolledBack func(error)
 }
@@ -117,7 +119,9 @@ func (w *testCluster) boot(m *machine) {
 	env, booted := m.env, false
 	env.Go("boot", func() {
 		clock := hlc.New(env, 0, func(context.Context, hlc.Stamp) error { return nil })
-		c, err := Open(Config{Env: env, Store: memkv.Open(env, m.image, memkv.Options{}), Clock: clock,
+		store := memkv.Open(env, m.image,
+			memkv.Options{Latency: func(int, int64) time.Duration { return w.commit }})
+		c, err := Open(Config{Env: env, Store: store, Clock: clock,
 			Group: rt.NewGroup(env, env.Background()), Identity: m.id, StoreID: m.store,
 			Self:        Member{Addr: tr.Addr(), Name: m.label},
 			Incarnation: func() Incarnation { return Incarnation{Store: m.store, Boot: 1, Nonce: 1, Seq: 5} },

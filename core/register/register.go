@@ -287,11 +287,8 @@ func gather[R any](ctx context.Context, c *changing, bytes int64,
 // replanned fetches the layout of a voter that refused an older one, and reports whether the voters have
 // changed.
 func (c *changing) replanned(ctx context.Context, view migration.View, tally *quorum.Tally) bool {
-	if !quorum.Learn(ctx, c.topology, tally.Failures()) {
-		return false
-	}
-	now, err := c.topology.GlobalView()
-	return err == nil && now.Plan() != view.Plan()
+	return quorum.Learn(ctx, c.topology, tally.Failures(),
+		quorum.Replanned(view.Plan(), c.topology.GlobalView))
 }
 
 // missed returns the error of a failed change. Its outcome is unknown only if a value was sent.

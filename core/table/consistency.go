@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"granary/core/hlc"
+	"granary/core/migration"
 	"granary/core/quorum"
 	"granary/core/rt"
 	"granary/core/table/replica"
@@ -137,7 +138,8 @@ func (f *Fetched) writeBack(ctx context.Context) (held bool, err error) {
 	if tally.Verdict(true) == quorum.Acked {
 		return true, nil
 	}
-	if refused || quorum.Learn(ctx, t.topology, tally.Failures()) {
+	current := func() (migration.View, error) { return t.view(f.pk) }
+	if refused || quorum.Learn(ctx, t.topology, tally.Failures(), quorum.Replanned(f.view.Plan(), current)) {
 		return false, nil
 	}
 	return false, tally.Missed(f.subject, t.topology.Describe, false)

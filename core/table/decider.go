@@ -80,7 +80,7 @@ func (d *decider) gather(ctx context.Context, view migration.View, round *quorum
 		return nil
 	}
 	d.causes = tally.Failures()
-	quorum.Learn(ctx, d.topology, d.causes)
+	quorum.Learn(ctx, d.topology, d.causes, func() bool { return d.replanned(view) })
 	if verdict == quorum.RetryNewer || len(d.causes) == 0 {
 		return errPassed
 	}

@@ -80,9 +80,6 @@ const (
 	rangesBytesMax = 1 << 20
 	// rangesBytesMin is the least limit of an answer in bytes, however many messages share pageBytesMax.
 	rangesBytesMin = 64 << 10
-	// rangesLearnMax is how many newer layouts one call fetches. Its ranges belong to several replica sets,
-	// any of which may know a newer one.
-	rangesLearnMax = 2
 	// rangeOverhead is the most bytes that a range or a part needs besides keys and rows.
 	rangeOverhead = 32
 )
@@ -177,16 +174,20 @@ func RangeRows[T any](ctx context.Context, t *Tables, tab *Table[T], q RangeRequ
 // to 2 MiB together, or 64 KiB for each replica set if that is more.
 func Ranges[T any](ctx context.Context, t *Tables, tab *Table[T], qs []RangeRequest) ([]RangeResult[T],
 	error) {
-	for learnt := 0; len(qs) > 0; learnt++ {
+	for len(qs) > 0 {
 		out := make([]RangeResult[T], len(qs))
 		for i, q := range qs {
 			out[i].Rest = q
 		}
-		fails, err := rangesOnce(ctx, t, tab, qs, out)
+		asks, err := t.rangesAsks(tab.ID(), qs)
+		if err != nil {
+			return nil, err
+		}
+		fails, err := rangesOnce(ctx, t, tab, asks, out)
 		if err == nil {
 			return out, nil
 		}
-		if learnt == rangesLearnMax || !quorum.Learn(ctx, t.topology, fails) {
+		if !quorum.Learn(ctx, t.topology, fails, func() bool { return t.rangesReplanned(qs, asks) }) {
 			return nil, err
 		}
 		t.env.Sometimes("planned again with a newer layout", true)
@@ -194,13 +195,21 @@ func Ranges[T any](ctx context.Context, t *Tables, tab *Table[T], qs []RangeRequ
 	return nil, nil
 }
 
-// rangesOnce is Ranges with the current layout. fails are the replicas that failed.
-func rangesOnce[T any](ctx context.Context, t *Tables, tab *Table[T], qs []RangeRequest,
-	out []RangeResult[T]) (fails []quorum.Failure, err error) {
-	asks, err := t.rangesAsks(tab.ID(), qs)
-	if err != nil {
-		return nil, err
+// rangesReplanned reports whether a range has another plan now than in its message.
+func (t *Tables) rangesReplanned(qs []RangeRequest, asks []*rangesAsk) bool {
+	for _, a := range asks {
+		for _, i := range a.index {
+			if now, err := t.view(qs[i].PK); err == nil && now.Plan() != a.req.Plan {
+				return true
+			}
+		}
 	}
+	return false
+}
+
+// rangesOnce sends the messages of Ranges. fails are the replicas that failed.
+func rangesOnce[T any](ctx context.Context, t *Tables, tab *Table[T], asks []*rangesAsk,
+	out []RangeResult[T]) (fails []quorum.Failure, err error) {
 	if len(asks) == 1 {
 		return askRanges(ctx, t, tab, asks[0], out)
 	}

@@ -184,8 +184,8 @@ func TestRangesLearn(t *testing.T) {
 		t.Errorf("one newer layout: learnt %d times, %v", learnt, err)
 	}
 	learnt, enough = 0, 1000
-	if err := ask(); !errors.Is(err, migration.ErrOldLayout) || learnt != rangesLearnMax {
-		t.Errorf("newer layouts for ever: learnt %d times, %v", learnt, err)
+	if err := ask(); !errors.Is(err, migration.ErrOldLayout) || learnt < 2 || learnt > len(c.nodes) {
+		t.Errorf("replicas that tell no newer layout: learnt %d times, %v", learnt, err)
 	}
 	learnt = 0
 	if err := c.model.Isolate("c"); err != nil {

@@ -367,11 +367,12 @@ func acked(tallies []*quorum.Tally) bool {
 // replan plans an attempt again with the layout of a replica that refused it. It reports whether the plan
 // changed.
 func (t *Tables) replan(ctx context.Context, a *attempt, fails []quorum.Failure) bool {
-	if !quorum.Learn(ctx, t.topology, fails) {
+	current := func() (migration.View, error) { return t.viewOf(a.Write) }
+	if !quorum.Learn(ctx, t.topology, fails, quorum.Replanned(a.view.Plan(), current)) {
 		return false
 	}
-	view, err := t.viewOf(a.Write)
-	if err != nil || view.Plan() == a.view.Plan() {
+	view, err := current()
+	if err != nil {
 		return false
 	}
 	again := *a.req

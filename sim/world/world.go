@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"granary/core/bucket"
+	"granary/core/kv"
 	"granary/core/kv/memkv"
 	"granary/core/layout"
 	"granary/core/membership"
@@ -47,6 +48,8 @@ type Options struct {
 	PingEvery time.Duration
 	// GC says when garbage is collected; zero: never.
 	GC table.GC
+
+	wrap func(*sched.Env, kv.Store) kv.Store // lets a test stand between a node and its store
 }
 
 // Default returns the options of a world with the topology's nodes, three replicas and fast disks.
@@ -157,11 +160,14 @@ func (w *World) open(m *Machine, env *sched.Env) (*node.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	store := memkv.Open(env, m.kv, memkv.Options{
+	var store kv.Store = memkv.Open(env, m.kv, memkv.Options{
 		Latency: func(int, int64) time.Duration { return w.opts.Commit },
 		Sync:    func() error { return m.sync },
 		Failed:  func(error) { w.Kill(m) },
 	})
+	if w.opts.wrap != nil {
+		store = w.opts.wrap(env, store)
+	}
 	cfg := rpc.DefaultConfig()
 	cfg.EncodeSelf = w.opts.EncodeSelf
 	if w.opts.PingEvery > 0 {
