@@ -2,7 +2,6 @@ package block
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -31,8 +30,9 @@ const (
 	// bufferWait is how long a request waits for a buffer before it is refused.
 	bufferWait = 20 * time.Second
 	// lagMin is how long calls to the last replicas may go on after a block's acknowledgement while another
-	// request waits for its memory.
-	lagMin = 2 * time.Second
+	// request waits for its memory. lagCheck is the time between two checks of such calls.
+	lagMin   = 2 * time.Second
+	lagCheck = 10 * time.Millisecond
 )
 
 // trailer is the length of the byte after a stored block that tells its form.
@@ -49,8 +49,14 @@ type Buffer struct {
 	pool  *pool
 	of    fair.Client
 	count atomic.Int32
-	stop  func() // cancels the lagging calls of a buffer in pool.lagging
-	since time.Duration
+}
+
+// laggard is a buffer that only calls hold which nobody waits for.
+type laggard struct {
+	buffer *Buffer
+	since  time.Duration
+	stop   func()      // cancels the calls
+	stuck  func() bool // reports whether their nodes are silent
 }
 
 // Retain adds a holder.
@@ -66,14 +72,19 @@ func (b *Buffer) Release() {
 	}
 }
 
-// lag marks b as held only by calls that nobody waits for. stop cancels them.
-func (b *Buffer) lag(stop func()) {
+// lag makes b a laggard.
+func (b *Buffer) lag(stop func(), stuck func() bool) {
 	p := b.pool
+	l := &laggard{b, p.env.Now(), stop, stuck}
 	p.lock.Lock()
-	defer p.lock.Unlock()
-	if b.count.Load() > 0 {
-		b.stop, b.since = stop, p.env.Now()
-		p.lagging = append(p.lagging, b)
+	held := b.count.Load() > 0
+	if held {
+		p.lagging = append(p.lagging, l)
+	}
+	wanted := held && p.waiting > 0
+	p.lock.Unlock()
+	if wanted {
+		p.stopIfLate(l)
 	}
 }
 
@@ -84,8 +95,10 @@ type pool struct {
 	name    string
 	lock    rt.Locker
 	limit   *fair.Semaphore
-	free    rt.Pool   // of *memory, shared by all pools
-	lagging []*Buffer // oldest first
+	free    rt.Pool // of *memory, shared by all pools
+	lagging []*laggard
+	waiting int  // requests without a buffer
+	watched bool // watch runs
 }
 
 func newPool(env rt.Env, free rt.Pool, name string, limit int64) *pool {
@@ -109,37 +122,66 @@ func (p *pool) acquire(ctx context.Context) (*Buffer, error) {
 	c := fair.Of(ctx)
 	p.env.Sometimes("waited for a block buffer", true)
 	p.env.Count("block_buffer_waits_total", 1, "pool", p.name)
-	for end := p.env.Now() + bufferWait; p.env.Now() < end; p.stopLagging() {
-		wait, cancel := p.env.WithTimeout(ctx, lagMin)
-		err := p.limit.Acquire(wait, c)
-		cancel()
-		switch {
-		case err == nil:
-			return p.make(c), nil
-		case ctx.Err() != nil:
-			return nil, ctx.Err()
-		case !errors.Is(err, context.DeadlineExceeded):
-			return nil, err
-		}
+	p.addWaiting(1)
+	defer p.addWaiting(-1)
+	wait, cancel := p.env.WithTimeout(ctx, bufferWait)
+	defer cancel()
+	switch err := p.limit.Acquire(wait, c); {
+	case err == nil:
+		return p.make(c), nil
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
 	}
 	return nil, fmt.Errorf("no memory for another block (%s) within %v: %w", p.name, bufferWait,
 		rpc.ErrOverloaded)
 }
 
-// stopLagging cancels the calls that have lagged for at least lagMin.
-func (p *pool) stopLagging() {
+// addWaiting counts the requests that wait. The first one starts watch.
+func (p *pool) addWaiting(n int) {
 	p.lock.Lock()
-	n, now := 0, p.env.Now()
-	for n < len(p.lagging) && now-p.lagging[n].since >= lagMin {
-		n++
-	}
-	late := slices.Clone(p.lagging[:n])
-	p.lagging = slices.Delete(p.lagging, 0, n)
+	p.waiting += n
+	start := p.waiting > 0 && !p.watched
+	p.watched = p.watched || start
 	p.lock.Unlock()
-	for _, b := range late {
+	if start {
+		rt.NewGroup(p.env, p.env.Background()).Go("watch laggards", p.watch)
+	}
+}
+
+// watch checks the laggards for as long as requests wait.
+func (p *pool) watch(ctx context.Context) error {
+	for {
+		p.lock.Lock()
+		p.watched = p.waiting > 0
+		wanted, all := p.watched, slices.Clone(p.lagging)
+		p.lock.Unlock()
+		if !wanted {
+			return nil
+		}
+		for _, l := range all {
+			p.stopIfLate(l)
+		}
+		if p.env.Sleep(ctx, lagCheck) != nil {
+			return nil
+		}
+	}
+}
+
+// stopIfLate cancels the calls of a laggard if they have had lagMin, or are stuck.
+func (p *pool) stopIfLate(l *laggard) {
+	if p.env.Now()-l.since < lagMin && !l.stuck() {
+		return
+	}
+	p.lock.Lock()
+	i := slices.Index(p.lagging, l)
+	if i >= 0 {
+		p.lagging = slices.Delete(p.lagging, i, i+1)
+	}
+	p.lock.Unlock()
+	if i >= 0 {
 		p.env.Sometimes("lagging block write ended", true)
 		p.env.Count("block_laggards_total", 1)
-		b.stop()
+		l.stop()
 	}
 }
 
@@ -155,9 +197,7 @@ func (p *pool) release(b *Buffer) {
 	p.lock.Lock()
 	p.free.Put((*memory)(b.mem[:cap(b.mem)]))
 	b.Data, b.mem = nil, nil
-	if i := slices.Index(p.lagging, b); i >= 0 {
-		p.lagging = slices.Delete(p.lagging, i, i+1)
-	}
+	p.lagging = slices.DeleteFunc(p.lagging, func(l *laggard) bool { return l.buffer == b })
 	p.lock.Unlock()
 	p.limit.Release(b.of, 1)
 }

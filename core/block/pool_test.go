@@ -101,18 +101,18 @@ func TestReleaseTooOften(t *testing.T) {
 }
 
 // TestLaggards: calls that go on after an acknowledgement keep their memory without a limit when no other
-// request waits. Else they keep it for lagMin only (invariant 3).
+// request waits. Else they keep it for lagMin only, and not at all if they are stuck (invariant 3).
 func TestLaggards(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		p := newPool(env, env.NewPool(), "test", 2)
-		stopped := 0
+		stopped, stuck := 0, false
 		lag := func() {
 			b, err := p.acquire(ctx)
 			if err != nil {
 				t.Fatal(err)
 			}
 			b.Retain() // of a call that goes on
-			b.lag(func() { stopped++; b.Release() })
+			b.lag(func() { stopped++; b.Release() }, func() bool { return stuck })
 			b.Release()
 		}
 		lag()
@@ -120,12 +120,22 @@ func TestLaggards(t *testing.T) {
 		if err := env.Sleep(ctx, time.Minute); err != nil || stopped != 0 {
 			t.Errorf("%d ended without need, %v", stopped, err)
 		}
-		start := env.Now()
-		b, err := p.acquire(ctx)
-		if err != nil || stopped == 0 || env.Now()-start > 2*lagMin {
-			t.Fatalf("after %v: %v, %d ended", env.Now()-start, err, stopped)
+		waits := func(what string, least time.Duration) {
+			start := env.Now()
+			b, err := p.acquire(ctx)
+			if took := env.Now() - start; err != nil || took < least || took > least+lagCheck {
+				t.Fatalf("%s: after %v: %v, want %v", what, took, err, least)
+			}
+			b.Release()
 		}
-		b.Release()
+		waits("old calls", 0)
+		lag()
+		lag()
+		waits("new calls", lagMin)
+		lag()
+		lag()
+		stuck = true
+		waits("stuck calls", 0)
 		if len(p.lagging) != 0 || p.limit.InUse() != 0 {
 			t.Errorf("%d lag, %d used", len(p.lagging), p.limit.InUse())
 		}

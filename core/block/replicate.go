@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"granary/core/layout"
@@ -55,12 +56,14 @@ func (s *Store) replicateTo(ctx context.Context, c *replication, view migration.
 			c.held.Retain()
 		}
 	}
+	ended := make([]atomic.Bool, len(targets))
 	round := quorum.Start(s.quorum, targets, 0, putTimeout,
 		func(ctx context.Context, to rt.NodeID) (struct{}, error) {
 			if c.held == nil {
 				return struct{}{}, s.referAt(ctx, c, to, view.Plan())
 			}
 			defer c.held.Release()
+			defer ended[slices.Index(targets, to)].Store(true)
 			if err := s.delayExtraCopy(ctx, view, targets, to); err != nil {
 				return struct{}{}, err
 			}
@@ -74,12 +77,25 @@ func (s *Store) replicateTo(ctx context.Context, c *replication, view migration.
 	if tally.Verdict(false) == quorum.Acked {
 		round.Detach(c.bytes())
 		if c.held != nil {
-			c.held.lag(round.Close)
+			c.held.lag(round.Close, func() bool { return s.stuck(targets, ended) })
 		}
 		return nil, nil
 	}
 	round.Close()
 	return tally.Failures(), s.quorumError(c.hash, tally, round.Err())
+}
+
+// stuck reports whether all calls that have not ended go to silent nodes.
+func (s *Store) stuck(targets []rt.NodeID, ended []atomic.Bool) bool {
+	open, silent := 0, 0
+	for i, to := range targets {
+		if !ended[i].Load() {
+			if open++; s.silent(to) {
+				silent++
+			}
+		}
+	}
+	return open > 0 && silent == open
 }
 
 // keepAt stores block and reference at one replica.
@@ -93,17 +109,19 @@ func (s *Store) keepAt(ctx context.Context, c *replication, to rt.NodeID, p migr
 // send sends a block's stored form to another node: in stripes if the node is far, enough parallel
 // connections are free, and little else is on its way there; else whole.
 func (s *Store) send(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref table.Row,
-	p migration.Plan) error {
-	if !s.far(to) {
-		window := s.window(to)
-		if err := window.Acquire(ctx, int64(len(raw))); err != nil {
-			return err
-		}
-		defer window.Release(int64(len(raw)))
+	p migration.Plan) (err error) {
+	target, size := s.target(to), int64(len(raw))
+	if s.far(to) {
+		target.window.Overdraw(size)
+	} else if err := target.window.Acquire(ctx, size); err != nil {
+		return err
 	}
-	under := s.outbound(to, len(raw))
-	defer s.outbound(to, -len(raw))
-	if under <= outboundMax && s.useStripes(to, stripes(len(raw))) {
+	defer func() {
+		if target.window.Release(size); err == nil {
+			s.answered(target)
+		}
+	}()
+	if target.window.InUse() <= outboundMax && s.useStripes(to, stripes(len(raw))) {
 		err := s.sendStripes(ctx, to, h, raw, ref, p)
 		if err == nil || ctx.Err() != nil || errors.Is(err, rpc.ErrRemote) {
 			return err
@@ -116,31 +134,6 @@ func (s *Store) send(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref 
 		body.Close()
 	}
 	return err
-}
-
-// nearWindow is how many bytes of blocks may be on their way to a near node. More would only wait in its
-// memory, for its disk.
-const nearWindow = 6 * (SizeMax + trailer)
-
-// window returns the semaphore of nearWindow for a node.
-func (s *Store) window(to rt.NodeID) *rt.Semaphore {
-	s.lock.Lock()
-	defer s.lock.Unlock()
-	if s.windows[to] == nil {
-		s.windows[to] = rt.NewSemaphore(s.env, nearWindow)
-	}
-	return s.windows[to]
-}
-
-// outbound adds change to the bytes of blocks on their way to a node, and returns the sum.
-func (s *Store) outbound(to rt.NodeID, change int) int {
-	s.lock.Lock()
-	defer s.lock.Unlock()
-	n := s.outboundBytes[to] + change
-	if s.outboundBytes[to] = n; n == 0 {
-		delete(s.outboundBytes, to)
-	}
-	return n
 }
 
 // referAt stores the reference at one replica that has the block.

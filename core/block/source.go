@@ -48,16 +48,18 @@ func (s *Store) source(id rt.NodeID) *source {
 }
 
 // order sorts the replicas of a block for reading: this node, those of its zone, then by rtt * (1 + blocks in
-// flight). So equally far replicas share the load, and nearer ones get more of it.
+// flight). So equally far replicas share the load, and nearer ones get more of it. Those without a
+// connection come last.
 func (s *Store) order(replicas []rt.NodeID) []rt.NodeID {
 	nodes := s.topology.Nearest(replicas)
 	cost := map[rt.NodeID]time.Duration{}
 	for _, id := range nodes {
-		if s.topology.SameZone(id) {
+		connected := id == s.env.Self() || s.endpoint.Connected(id)
+		if connected && s.topology.SameZone(id) {
 			continue
 		}
 		rtt, ok := s.endpoint.RTT(id)
-		if !ok {
+		if !ok || !connected {
 			rtt.Mean = unknownRTT
 		}
 		s.lock.Lock()

@@ -97,11 +97,10 @@ type Store struct {
 	arrivals  map[Hash]*arrivals // under lock
 	heldCalls *rt.Semaphore
 
-	transfers     map[transferID]*transfer
-	stripedReads  map[transferID]*stripedRead
-	sources       map[rt.NodeID]*source
-	windows       map[rt.NodeID]*rt.Semaphore
-	outboundBytes map[rt.NodeID]int // bytes of blocks on their way to nodes
+	transfers    map[transferID]*transfer
+	stripedReads map[transferID]*stripedRead
+	sources      map[rt.NodeID]*source
+	targets      map[rt.NodeID]*target
 }
 
 type putRequest struct {
@@ -145,8 +144,8 @@ func New(c Config) *Store {
 		checking: buffers("checking", checkingMax), healing: buffers("healing", resyncTasks),
 		helping: buffers("helping", helpingMax), lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{},
 		transfers: map[transferID]*transfer{}, stripedReads: map[transferID]*stripedRead{}, group: c.Group,
-		sources: map[rt.NodeID]*source{}, outboundBytes: map[rt.NodeID]int{}, arrivals: map[Hash]*arrivals{},
-		heldCalls: rt.NewSemaphore(c.Env, heldMax), windows: map[rt.NodeID]*rt.Semaphore{}}
+		sources: map[rt.NodeID]*source{}, targets: map[rt.NodeID]*target{}, arrivals: map[Hash]*arrivals{},
+		heldCalls: rt.NewSemaphore(c.Env, heldMax)}
 	rpc.HandleBody(c.Endpoint, methodPut, s.handlePut)
 	rpc.HandleBody(c.Endpoint, methodGet, s.handleGet)
 	rpc.Handle(c.Endpoint, methodStripe, s.handleStripe)

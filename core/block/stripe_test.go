@@ -37,8 +37,7 @@ func stripeStore(env *sched.Env, d Disk) *Store {
 		inbound:   newPool(env, env.NewPool(), "inbound", 2),
 		serving:   newPool(env, env.NewPool(), "serving", 2),
 		transfers: map[transferID]*transfer{}, stripedReads: map[transferID]*stripedRead{},
-		sources: map[rt.NodeID]*source{}, outboundBytes: map[rt.NodeID]int{},
-		windows: map[rt.NodeID]*rt.Semaphore{}}
+		sources: map[rt.NodeID]*source{}, targets: map[rt.NodeID]*target{}}
 }
 
 // stripeRequests makes the stripes of a block.

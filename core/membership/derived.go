@@ -150,7 +150,7 @@ func (c *Cluster) Holders() (ids []rt.NodeID) {
 const unknownRTT = 10 * time.Second
 
 // Nearest returns nodes by distance: this node, then those of its zone, then by measured round trip, then by
-// id.
+// id. Nodes without a connection come last: a call to a frozen one hangs, and costs a hedge delay.
 func (c *Cluster) Nearest(nodes []rt.NodeID) []rt.NodeID {
 	_, cache := c.snapshot()
 	self := c.env.Self()
@@ -178,6 +178,9 @@ func (c *Cluster) Nearest(nodes []rt.NodeID) []rt.NodeID {
 func (c *Cluster) distance(cache *derived, self, id rt.NodeID) time.Duration {
 	if id == self {
 		return -1
+	}
+	if !c.reaches(id) {
+		return 2 * unknownRTT
 	}
 	if cache.sameZone(self, id) {
 		return 0

@@ -43,6 +43,13 @@ func (s *Semaphore) TryAcquire(n int64) bool {
 	return true
 }
 
+// Overdraw takes n units at once, even if they are not free. Others then wait until these are released too.
+func (s *Semaphore) Overdraw(n int64) {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	s.free -= min(n, s.cap)
+}
+
 // Release returns n units.
 func (s *Semaphore) Release(n int64) {
 	s.lock.Lock()

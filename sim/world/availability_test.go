@@ -2,6 +2,7 @@ package world
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"net/http/httptest"
 	"net/url"
@@ -9,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/rt"
+	"granary/netsim"
 	"granary/sim/sched"
 )
 
@@ -122,4 +125,44 @@ func stoppedPeer(t *testing.T, mutant string) (slowest time.Duration) {
 		t.Error("no read was hedged")
 	}
 	return slowest
+}
+
+// TestFrozenReplica: one of three near nodes is stopped as by SIGSTOP, while clients of another one upload
+// blocks without a pause. The copies for it soon hold all buffers. That delays each client once, by the time
+// that a probe gets. Later no request waits for the node, though each new connection to it hangs.
+func TestFrozenReplica(t *testing.T) {
+	w, c := withBucket(t, Default(1, netsim.Regular("near", 3, 1, netsim.Path{Delay: 4 * time.Millisecond},
+		netsim.Path{})))
+	const clients = 2
+	load := func(d time.Duration, method string) []time.Duration {
+		end := w.Sched.Now() + d
+		return w.during(t, clients, func() bool { return w.Sched.Now() >= end },
+			func(ctx context.Context, task, round int) error {
+				var body []byte
+				if method == "PUT" {
+					body = fmt.Append(content(40_000), task, w.Sched.Now()) // one block, and a new one
+				}
+				return c.succeeds(ctx, method, fmt.Sprint("/photos/", task), body)
+			})
+	}
+	w.mustRun(t, 5*time.Second)
+	puts, gets := slices.Max(load(time.Second, "PUT")), slices.Max(load(time.Second/10, "GET"))
+	nearest := w.Machines[0].Node.Cluster().Nearest([]rt.NodeID{w.Machines[1].ID, w.Machines[2].ID})[0]
+	for _, m := range w.Machines {
+		if m.ID == nearest {
+			m.SetPaused(true)
+		}
+	}
+	frozen := load(6*time.Second, "PUT")
+	others, slowest := frozen[len(frozen)-1-clients], slices.Max(frozen)
+	t.Logf("PUT: %v before; frozen: %d requests, %v, once %v", puts, len(frozen), others, slowest)
+	if w.Sched.Sometimes()["lagging block write ended"] == 0 {
+		t.Error("the buffers were never used up")
+	}
+	if others > 2*puts || slowest > 250*time.Millisecond {
+		t.Fatalf("PUTs took %v; with the frozen node %v, and once %v", puts, others, slowest)
+	}
+	if after := slices.Max(load(time.Second/10, "GET")); after > 2*gets {
+		t.Errorf("GETs took %v; with the frozen node %v", gets, after)
+	}
 }

@@ -236,6 +236,10 @@ func semaphoreFair(t *testing.T, env rt.Env) {
 	if s.InUse() != 0 || !s.TryAcquire(3) {
 		t.Errorf("%d units were lost", s.InUse())
 	}
+	s.Overdraw(2)
+	if s.Release(2); s.InUse() != 3 || s.TryAcquire(1) {
+		t.Errorf("%d units in use after an overdraft was paid back, want 3", s.InUse())
+	}
 }
 
 func mutexExcludes(t *testing.T, env rt.Env) {
