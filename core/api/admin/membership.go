@@ -36,8 +36,8 @@ func SharedNames(nodes []Node) (warnings []string) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(ids)) {
 		if len(ids[name]) > 1 {
-			warnings = append(warnings, fmt.Sprintf("nodes %s share the name %s, so commands need their ids: "+
-				"give each its own name under [node] in its granary.toml, and restart it",
+			warnings = append(warnings, fmt.Sprintf("nodes %s share the name %s, so commands need their "+
+				"ids: give each its own name under [node] in its granary.toml, and restart it",
 				listNames(ids[name]), name))
 		}
 	}
