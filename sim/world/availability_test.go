@@ -166,3 +166,21 @@ func TestFrozenReplica(t *testing.T) {
 		t.Errorf("GETs took %v; with the frozen node %v", gets, after)
 	}
 }
+
+// TestSlowReplicaIsNotSilent: a replica with a slow disk answers probes. So uploads wait for buffers, and it
+// gets all its copies.
+func TestSlowReplicaIsNotSilent(t *testing.T) {
+	w, c := withBucket(t, Default(1, netsim.Regular("near", 3, 1, netsim.Path{Delay: 4 * time.Millisecond},
+		netsim.Path{})))
+	w.mustRun(t, 5*time.Second)
+	w.Machines[2].Disk.Timing.BytesPerSecond = 1e6 // all buffers take 1.3 s
+	end := w.Sched.Now() + 3*time.Second
+	w.during(t, 2, func() bool { return w.Sched.Now() >= end }, func(ctx context.Context, task, n int) error {
+		return c.succeeds(ctx, "PUT", fmt.Sprint("/photos/", task), fmt.Append(content(40_000), task, n))
+	})
+	seen := w.Sched.Sometimes()
+	waits, cancelled := seen["waited for a block buffer"], seen["lagging block write ended"]
+	if waits == 0 || cancelled > 0 {
+		t.Errorf("%d waits for a buffer, %d copies cancelled; want some, and none", waits, cancelled)
+	}
+}
