@@ -99,7 +99,7 @@ func (l link) Do(r *http.Request) (*http.Response, error) {
 	}
 	answer, err := send(r.Context())
 	switch {
-	case err != nil:
+	case err != nil || l.run.healed: // a poll may have begun long before the healing
 	case f == crashAfter:
 		l.from.crash()
 	case f == loseAnswer:
