@@ -108,6 +108,7 @@ func (t tail) repetition(base *checkpoint) record {
 		}
 	}
 	if floor < high { // a row has overtaken a part of the checkpoint
+		rec.Forgotten = floor < base.view.forgotten
 		for _, m := range slices.Concat(base.view.Messages, base.view.expunged) {
 			if m.ModSeq > floor {
 				touched = append(touched, Range{First: m.UID, Last: m.UID})

@@ -109,6 +109,9 @@ func (t tail) touch(v *View) {
 		if len(r.record.Touched) > 0 && shared {
 			v.expunged, shared = slices.Clone(v.expunged), false
 		}
+		if r.record.Forgotten {
+			v.forgotten = max(v.forgotten, r.Stamp)
+		}
 		raise := func(m *Message) { m.ModSeq = max(m.ModSeq, r.Stamp) }
 		each(v.Messages, r.record.Touched, raise)
 		each(v.expunged, r.record.Touched, raise)

@@ -65,6 +65,8 @@ type record struct {
 	Repeats []uint64 `cbor:"8,keyasint,omitempty"`
 	Touched UIDSet   `cbor:"9,keyasint,omitempty"`
 	Base    uint64   `cbor:"10,keyasint,omitempty"`
+	// Forgotten says that a late row has overtaken expunges that the checkpoint no longer lists.
+	Forgotten bool `cbor:"11,keyasint,omitempty"`
 }
 
 // entry is a message without its UID.

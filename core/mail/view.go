@@ -68,7 +68,7 @@ type View struct {
 	Unseen        int      // messages without Seen
 
 	expunged    []Message // by UID; ModSeq says when. They can be restored
-	forgotten   uint64    // the greatest ModSeq of a message that is not in expunged any more
+	forgotten   uint64    // a client below this ModSeq may lack an expunge that is not listed any more
 	conditional uint64    // the stamp of the last conditional change
 }
 
