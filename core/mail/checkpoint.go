@@ -171,7 +171,7 @@ func (m *Mailbox) fold() *checkpoint {
 	}
 	for _, key := range slices.Sorted(maps.Keys(m.rows)) {
 		switch r := m.rows[key]; {
-		case r.pending() && m.env.Wall().Sub(time.Unix(r.Since, 0)) < claimMax:
+		case r.pending() && m.env.Wall().Sub(time.Unix(r.Since, 0).UTC()) < claimMax:
 		case m.deletable(r, v.UIDNext):
 			list = append(list, foldedRow{Key: key, Token: r.token, Stamp: r.Stamp})
 		case r.Stamp != 0:

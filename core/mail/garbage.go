@@ -31,7 +31,7 @@ func (a *Account) sweepIfDue(ctx context.Context) error {
 		return err
 	}
 	last, err := load[int64](valueOf(found[0]...), kindSwept)
-	if err != nil || a.env.Wall().Sub(time.Unix(max(last, a.created), 0)) < sweepEvery {
+	if err != nil || a.env.Wall().Sub(time.Unix(max(last, a.created), 0).UTC()) < sweepEvery {
 		return err
 	}
 	if err := a.sweep(ctx); err != nil {

@@ -28,7 +28,8 @@ func dateOf(t time.Time) date {
 
 // Date returns the internal date, with its zone.
 func (m *Message) Date() time.Time {
-	return time.Unix(int64(m.date>>12), 0).In(time.FixedZone("", 60*(int(m.date&(1<<12-1))-zoneBias)))
+	zone := time.FixedZone("", 60*(int(m.date&(1<<12-1))-zoneBias))
+	return time.Unix(int64(m.date>>12), 0).UTC().In(zone)
 }
 
 func uidsOf(list []Message) UIDSet {
