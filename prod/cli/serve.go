@@ -37,8 +37,8 @@ func (c serverCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	if err := release(); err != nil {
-		return errors.Join(err, d.StopNow())
+	if release() != nil { // /readyz may have said yes already, so this is an ordinary stop
+		return d.StopNow()
 	}
 	if c.Dev {
 		a.welcome(d, loaded.Config)
