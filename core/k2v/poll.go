@@ -18,8 +18,8 @@ import (
 	"granary/core/table"
 )
 
-// pollGrace is how long PollRange waits for replicas beyond a read quorum. Their answers keep its marker
-// short.
+// pollGrace is how long PollRange waits for replicas beyond a read quorum, if it has found items. Their
+// answers keep its marker short.
 const pollGrace = 50 * time.Millisecond
 
 // PollItem waits until an item is newer than seen, and returns it. With an empty context it waits for the
@@ -211,7 +211,8 @@ func (s *Store) news(ctx context.Context, pk []byte, r Range, m marker) (items [
 	req := &newsRequest{PK: pk, Prefix: r.Prefix, Start: r.Start, End: r.End, Marker: m, Plan: view.Plan()}
 	found, forgot, floor := map[string]crdt.DVVS{}, false, hlc.Stamp(0)
 	cursors := m.Cursors
-	err = askReplicas(ctx, s, view, pollGrace, fmt.Sprintf("news of partition %x", pk),
+	anyNew := func() bool { return len(found) > 0 }
+	err = askReplicas(ctx, s, view, anyNew, fmt.Sprintf("news of partition %x", pk),
 		func(ctx context.Context, to rt.NodeID) (*newsResponse, error) {
 			return methodNews.Call(ctx, s.endpoint, to, req)
 		}, func(_ rt.NodeID, resp *newsResponse) error {

@@ -16,6 +16,8 @@ type Search struct {
 	Single        bool
 	ConflictsOnly bool // only items with more than one value
 	Tombstones    bool // also deleted items
+	// Nearest reads one replica, and no quorum. It suits items that never change: what it finds is right.
+	Nearest bool
 }
 
 // Found is the result of a search, in order. More says that there are more items; Next is the first of them.
@@ -43,7 +45,7 @@ func (q Search) check() error {
 // rows returns the range of rows of a search; ok is false if it is empty.
 func (q Search) rows(b bucket.BucketID) (r table.RangeRequest, ok bool) {
 	r = table.RangeRequest{Subject: fmt.Sprintf("items of partition %.80q", q.PK), PK: itemPK(b, q.PK),
-		Reverse: q.Reverse, Max: q.look()}
+		Reverse: q.Reverse, Max: q.look(), Nearest: q.Nearest}
 	if q.Single {
 		r.Start, r.End, r.Max, r.Reverse = []byte(q.Start), append([]byte(q.Start), 0), 1, false
 		return r, true

@@ -275,7 +275,7 @@ func (s *Store) watch(ctx context.Context, pk []byte, at *watcher) error {
 		return err
 	}
 	now := s.env.Now()
-	err = askReplicas(ctx, s, view, 0, "watch", func(ctx context.Context, to rt.NodeID) (*watchResponse,
+	err = askReplicas(ctx, s, view, nil, "watch", func(ctx context.Context, to rt.NodeID) (*watchResponse,
 		error) {
 		return methodWatch.Call(ctx, s.endpoint, to, &watchRequest{PK: pk})
 	}, func(rt.NodeID, *watchResponse) error { return nil })
@@ -286,8 +286,8 @@ func (s *Store) watch(ctx context.Context, pk []byte, at *watcher) error {
 }
 
 // askReplicas makes a round over the read set. It passes to take the answers of a read quorum, and those that
-// arrive within grace after it. An answer for which take returns an error does not count.
-func askReplicas[R any](ctx context.Context, s *Store, view migration.View, grace time.Duration,
+// arrive within pollGrace while more reports true. An answer for which take returns an error does not count.
+func askReplicas[R any](ctx context.Context, s *Store, view migration.View, more func() bool,
 	subject string, call func(context.Context, rt.NodeID) (R, error), take func(rt.NodeID, R) error) error {
 	ctx, cancel := s.env.WithTimeout(ctx, table.ReadTimeout)
 	defer cancel()
@@ -311,8 +311,8 @@ func askReplicas[R any](ctx context.Context, s *Store, view migration.View, grac
 		s.quorum.Missed("k2v poll")
 		return tally.Missed(subject, s.topology.Describe, false)
 	}
-	for grace > 0 {
-		reply, err := round.Next(ctx, grace)
+	for more != nil && more() {
+		reply, err := round.Next(ctx, pollGrace)
 		if err != nil {
 			break
 		}

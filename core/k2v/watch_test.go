@@ -121,7 +121,7 @@ func TestAskReplicasEndsEarly(t *testing.T) {
 			quorum: quorum.New(env, rt.NewGroup(env, env.Background()))}
 		view := migration.View{Live: []layout.Set{layout.Majority(1, []rt.NodeID{{1}, {2}, {3}})}}
 		no := errors.New("no")
-		err := askReplicas(env.Background(), store, view, 0, "a test",
+		err := askReplicas(env.Background(), store, view, nil, "a test",
 			func(ctx context.Context, to rt.NodeID) (struct{}, error) {
 				if to == (rt.NodeID{3}) {
 					return struct{}{}, env.Sleep(ctx, time.Hour)

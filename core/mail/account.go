@@ -149,6 +149,31 @@ func (a *Account) Status(ctx context.Context, boxes []Info) ([]*View, error) {
 	})
 }
 
+// List is Mailboxes, with the Status of those that pick chooses from them. Meanwhile it reads those that pick
+// chooses from the tree that it has. Cost: that of Status; one round trip more if the choice has grown.
+func (a *Account) List(ctx context.Context, pick func([]Info) []Info) ([]Info, map[MailboxID]*View, error) {
+	views := map[MailboxID]*View{}
+	read := func(ctx context.Context, names []Info) error {
+		boxes := slices.DeleteFunc(pick(slices.Clone(names)), func(i Info) bool {
+			return i.ID == 0 || views[i.ID] != nil
+		})
+		fresh, err := a.Status(ctx, boxes)
+		for i, box := range boxes {
+			views[box.ID] = fresh[i]
+		}
+		return err
+	}
+	a.lock.Lock()
+	known := a.tree.Names
+	a.lock.Unlock()
+	guessed := a.start(ctx, func(ctx context.Context) error { return read(ctx, known) })
+	names, err := a.Mailboxes(ctx)
+	if _ = guessed(); err == nil { // a mailbox that has failed is read again, unless it is gone
+		err = read(ctx, names)
+	}
+	return names, views, err
+}
+
 // NewMessage is a message to be added.
 type NewMessage struct {
 	Bytes []byte

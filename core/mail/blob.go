@@ -77,7 +77,7 @@ func (u *user) storeBlob(ctx context.Context, id BlobID, message []byte) error {
 }
 
 // Summaries returns the summaries of blobs, in their order; nil for one that is gone. Ask for about 1,000 at
-// a time. Cost: one round trip, or none if they are in the cache.
+// a time. Cost: a read of the nearest replica; one round trip if that lacks one; nothing if they are cached.
 func (a *Account) Summaries(ctx context.Context, blobs []BlobID) ([]*Summary, error) {
 	list := make([]*Summary, len(blobs))
 	var missing []int
@@ -97,16 +97,13 @@ func (a *Account) Summaries(ctx context.Context, blobs []BlobID) ([]*Summary, er
 
 // readSummaries sets list[i] to the summary of blobs[i], for some i.
 func (a *Account) readSummaries(ctx context.Context, blobs []BlobID, some []int, list []*Summary) error {
-	searches, values := make([]client.Search, len(some)), make([][]byte, len(some))
+	searches := make([]client.Search, len(some))
 	for n, i := range some {
 		searches[n] = single(summaryPartition(blobs[i].String()), blobs[i].String())
 	}
-	found, err := a.search(ctx, searches...)
+	values, err := a.immutable(ctx, searches)
 	if err != nil {
 		return err
-	}
-	for n := range found {
-		values[n] = valueOf(found[n]...)
 	}
 	if err := a.fetchKeys(ctx, values...); err != nil {
 		return err

@@ -71,6 +71,32 @@ func (b *bucket) search(ctx context.Context, searches ...client.Search) ([][]cli
 	return items, nil
 }
 
+// immutable returns the values of single items that are written once; nil for one that has none. Any replica
+// that has such a value is right. So it asks the nearest, and a quorum only for the items that this lacks.
+func (b *bucket) immutable(ctx context.Context, searches []client.Search) ([][]byte, error) {
+	values := make([][]byte, len(searches))
+	for _, nearest := range []bool{true, false} {
+		var open []client.Search
+		var at []int
+		for i, s := range searches {
+			if s.Nearest = nearest; values[i] == nil {
+				open, at = append(open, s), append(at, i)
+			}
+		}
+		if len(open) == 0 {
+			break
+		}
+		found, err := b.search(ctx, open...)
+		if err != nil {
+			return nil, err
+		}
+		for n, i := range at {
+			values[i] = valueOf(found[n]...)
+		}
+	}
+	return values, nil
+}
+
 // valueOf returns the first value of some items that is no deletion; nil if there is none.
 func valueOf(items ...client.Item) []byte {
 	for _, item := range items {

@@ -219,3 +219,18 @@ func TestStoreDown(t *testing.T) {
 		s.want("the other sites", s.show(s.login(2), mail.Inbox), "1 elsewhere")
 	})
 }
+
+// TestStaleReplica: a summary that the nearest replica lacks is not gone. A quorum decides.
+func TestStaleReplica(t *testing.T) {
+	play(t, func(s *scene) {
+		a, b := s.login(0), s.login(1)
+		check(s.Net.Model().Isolate(s.Machines[1].Name))
+		s.add(a, mail.Inbox, "new")
+		msg := s.open(a, mail.Inbox).View().Messages[0]
+		_, err := b.Summaries(s.ctx, []mail.BlobID{msg.Blob})
+		s.want("an error without a quorum", err != nil, true)
+		check(s.Net.Model().Rejoin(s.Machines[1].Name))
+		s.sleep(time.Minute)
+		s.want("the message", s.read(b, msg, 0, 9), "new")
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -224,7 +225,20 @@ func TestRoundTrips(t *testing.T) {
 		b = s.login(2)
 		rounds("open with a checkpoint", 2, func() { s.open(b, mail.Inbox) })
 		s.want("the same view", s.open(b, mail.Inbox).View().Messages, inbox.View().Messages)
-		rounds("status of all", 2, func() { must(b.Status(s.ctx, must(b.Mailboxes(s.ctx)))) })
+		listAll := func(want int) func() {
+			return func() {
+				names, views, err := b.List(s.ctx, func(all []mail.Info) []mail.Info { return all })
+				check(err)
+				s.want("mailboxes", len(names), want)
+				s.want("without a view", slices.IndexFunc(names, func(i mail.Info) bool {
+					return i.ID != 0 && views[i.ID] == nil
+				}), -1)
+			}
+		}
+		rounds("list with status", 1, listAll(6))
+		check(a.Delete(s.ctx, "Junk"))
+		must(a.Create(s.ctx, "new/child", ""))
+		rounds("list with the status of new mailboxes", 2, listAll(8))
 		r := must(s.Stores[0].Recipient(s.ctx, world.MailAddress))
 		rounds("deliver", 3, func() { check(r.Deliver(s.ctx, []byte("new"))) })
 	})

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"granary/core/hlc"
 	"granary/core/kv"
+	"granary/core/layout"
 	"granary/core/migration"
 	"granary/core/quorum"
 	"granary/core/rpc"
@@ -30,6 +32,8 @@ type RangeRequest struct {
 	Reverse bool
 	// Max bounds the number of rows. 0 and larger values mean RangeMax.
 	Max int
+	// Nearest reads one replica, the nearest that answers, and no quorum. It may lack acknowledged writes.
+	Nearest bool
 }
 
 // RangeResult has the next rows of a range.
@@ -82,6 +86,8 @@ const (
 	rangesBytesMin = 64 << 10
 	// rangeOverhead is the most bytes that a range or a part needs besides keys and rows.
 	rangeOverhead = 32
+	// nearestWait is how long a read of one replica waits before it also asks the next.
+	nearestWait = 20 * time.Millisecond
 )
 
 // handleRanges returns this node's rows of the ranges, as many as fit into an answer.
@@ -228,6 +234,7 @@ func rangesOnce[T any](ctx context.Context, t *Tables, tab *Table[T], asks []*ra
 // rangesAsk is a message about ranges of one replica set.
 type rangesAsk struct {
 	view    migration.View
+	nearest bool
 	subject string
 	index   []int // of the ranges
 	req     rangesRequest
@@ -242,7 +249,7 @@ func (t *Tables) rangesAsks(id ID, qs []RangeRequest) (asks []*rangesAsk, err er
 		if err != nil {
 			return nil, err
 		}
-		set := fmt.Append(nil, view.Plan())
+		set := fmt.Append(nil, view.Plan(), q.Nearest)
 		for _, n := range view.ReadSet().Nodes {
 			set = append(set, n[:]...)
 		}
@@ -253,7 +260,7 @@ func (t *Tables) rangesAsks(id ID, qs []RangeRequest) (asks []*rangesAsk, err er
 		}
 		a := open[string(set)]
 		if a == nil || a.size+req.size() > rangesBytesMax || len(a.index) == rangesMax {
-			a = &rangesAsk{view: view, subject: q.Subject}
+			a = &rangesAsk{view: view, nearest: q.Nearest, subject: q.Subject}
 			open[string(set)], asks = a, append(asks, a)
 		}
 		a.index, a.size = append(a.index, i), a.size+req.size()
@@ -297,20 +304,23 @@ func askRanges[T any](ctx context.Context, t *Tables, tab *Table[T], a *rangesAs
 	return nil, nil
 }
 
-// rangesReplies returns the answers of a read quorum.
+// rangesReplies returns the answers of a read quorum, or of the nearest replica.
 func (t *Tables) rangesReplies(ctx context.Context, a *rangesAsk) ([]quorum.Reply[*rangesResponse],
 	[]quorum.Failure, error) {
 	ctx, cancel := t.env.WithTimeout(ctx, ReadTimeout)
 	defer cancel()
-	set := a.view.ReadSet()
-	round := quorum.Start(t.quorum, t.topology.Nearest(set.Nodes), 0, ReadTimeout,
+	set, first, hedgeDelay := a.view.ReadSet().Reading(), 0, time.Duration(0)
+	if a.nearest {
+		set, first, hedgeDelay = layout.Set{Nodes: set.Nodes, Write: 1}, 1, nearestWait
+	}
+	round := quorum.Start(t.quorum, t.topology.Nearest(set.Nodes), first, ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*rangesResponse, error) {
 			return methodRanges.Call(ctx, t.endpoint, to, &a.req)
 		})
 	defer round.Close()
 	var replies []quorum.Reply[*rangesResponse]
-	tally := quorum.NewReadTally(set.Reading())
-	for reply := range round.Gather(ctx, 0, tally) {
+	tally := quorum.NewReadTally(set)
+	for reply := range round.Gather(ctx, hedgeDelay, tally) {
 		if reply.Err == nil && (len(reply.Value.Parts) == 0 || len(reply.Value.Parts) > len(a.index)) {
 			reply.Err = fmt.Errorf("%d parts of %d ranges: %w", len(reply.Value.Parts), len(a.index),
 				rpc.ErrMalformed)

@@ -155,6 +155,39 @@ func TestRanges(t *testing.T) {
 	}
 }
 
+// TestNearestRange: a read of the nearest replica takes no round trip, and sees only that replica. Other
+// ranges of the call still see a quorum. If that replica refuses, the next one answers.
+func TestNearestRange(t *testing.T) {
+	c := newTestCluster(t, 1, false)
+	c.warm()
+	n := c.nodes[0]
+	c.have(n, n.lists, markPK, marks{"here": {Stamp: 1}})
+	for _, other := range c.nodes[1:] {
+		c.have(other, other.lists, markPK, marks{"there": {Stamp: 1}})
+	}
+	read := func(want string, wantTrips int, qs ...RangeRequest) {
+		t.Helper()
+		var got []string
+		trips := c.do(n, func(ctx context.Context) {
+			parts, err := Ranges(ctx, n.tables, n.lists, qs)
+			for _, part := range parts {
+				got = append(got, fmt.Sprintf("%s", part.Sorts))
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
+		if strings.Join(got, "") != want || trips != wantTrips {
+			t.Errorf("%s in %d round trips, want %s in %d", got, trips, want, wantTrips)
+		}
+	}
+	nearest := RangeRequest{PK: markPK, Nearest: true}
+	read("[here]", 0, nearest)
+	read("[here][here there]", 1, nearest, RangeRequest{PK: markPK})
+	c.guards(n, migration.Guard{Newest: 9, ReadFence: 9, Synced: 9})
+	read("[there]", 1, RangeRequest{PK: markPK, Start: []byte("t"), Nearest: true})
+}
+
 // TestRangesLearn: if a replica of any set knows a newer layout, the ranges are read again with that. This
 // ends, and it fails at once if too few replicas can answer.
 func TestRangesLearn(t *testing.T) {

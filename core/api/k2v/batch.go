@@ -119,6 +119,7 @@ type search struct {
 	SingleItem    bool    `json:"singleItem"`
 	ConflictsOnly bool    `json:"conflictsOnly"`
 	Tombstones    bool    `json:"tombstones"`
+	Nearest       bool    `json:"nearest,omitempty"`
 }
 
 // deletion is an element of a DeleteBatch.
@@ -140,7 +141,7 @@ func text(s *string) string {
 // check turns a search into what the store takes.
 func (s search) check() (k2v.Search, error) {
 	q := k2v.Search{PK: s.PartitionKey, Single: s.SingleItem, ConflictsOnly: s.ConflictsOnly,
-		Tombstones: s.Tombstones,
+		Tombstones: s.Tombstones, Nearest: s.Nearest,
 		Range: k2v.Range{Prefix: text(s.Prefix), Start: text(s.Start), End: text(s.End),
 			Reverse: s.Reverse}}
 	if err := k2v.CheckKey("partitionKey", q.PK); err != nil {

@@ -47,15 +47,15 @@ func TestRoundTripsDoNotGrowWithMessages(t *testing.T) {
 			{"UID SEARCH RETURN (COUNT) UNSEEN", "COUNT 1024", 0},
 			{"UIDBATCHES 500", `(TAG "t") 1024:525,524:25,24:1` + "\r\n", 0},
 			{"UIDBATCHES 512 2:3", `(TAG "t") 512:1` + "\r\n", 0},
-			{"FETCH 1:64 (ENVELOPE BODYSTRUCTURE BODY.PEEK[HEADER] PREVIEW)", `"s64"`, 1},
-			{"SEARCH RETURN (COUNT) SUBJECT s64", "COUNT 16", 1},
-			{"FETCH 1:64 BODY.PEEK[]", "body 64.", 3},
-			{fetches + "CAPABILITY", "(UID 64 BODY[TEXT] {10}\r\nbody 64.", 3},
-			{`SEARCH 1:64 BODY "body 64."`, "SEARCH 64\r\n", 5},
+			{"FETCH 1:64 (ENVELOPE BODYSTRUCTURE BODY.PEEK[HEADER] PREVIEW)", `"s64"`, 0},
+			{"SEARCH RETURN (COUNT) SUBJECT s64", "COUNT 16", 0},
+			{"FETCH 1:64 BODY.PEEK[]", "body 64.", 2},
+			{fetches + "CAPABILITY", "(UID 64 BODY[TEXT] {10}\r\nbody 64.", 2},
+			{`SEARCH 1:64 BODY "body 64."`, "SEARCH 64\r\n", 4},
 			{`STORE 1:* +FLAGS \Flagged`, `* 1024 FETCH (FLAGS (\Flagged))`, 2}, // and a first key
 			{"NOOP", "", 1},
 			{"STATUS INBOX (MESSAGES)", "MESSAGES 1024", 1},
-			{`LIST "" * RETURN (STATUS (MESSAGES))`, "MESSAGES 1024", 3},
+			{`LIST "" * RETURN (STATUS (MESSAGES))`, "MESSAGES 1024", 1},
 		} {
 			c.servers[1] = imap.New(c.Env, c.RunMail(c.Env, c.MailConfig(c.Env, 1, c.Key)), imap.Options{})
 			b := c.login(ctx, 1)

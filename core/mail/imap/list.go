@@ -172,29 +172,25 @@ func (l *listing) run(s *session) error {
 		}
 		return nil
 	}
-	boxes, err := s.account.Mailboxes(s.ctx)
+	hasStatus := func(e *entry) bool { return l.status != nil && e.chosen && e.exists() }
+	boxes, views, err := s.account.List(s.ctx, func(boxes []mail.Info) (wanted []mail.Info) {
+		if l.status == nil {
+			return nil
+		}
+		for _, e := range l.entries(s, boxes) {
+			if hasStatus(e) {
+				wanted = append(wanted, e.Info)
+			}
+		}
+		return wanted
+	})
 	if err != nil {
 		return err
 	}
-	list := l.entries(s, boxes)
-	hasStatus := func(e *entry) bool { return l.status != nil && e.chosen && e.exists() }
-	var wanted []mail.Info
-	for _, e := range list {
-		if hasStatus(e) {
-			wanted = append(wanted, e.Info)
-		}
-	}
-	var views []*mail.View
-	if len(wanted) > 0 {
-		if views, err = s.account.Status(s.ctx, wanted); err != nil {
-			return err
-		}
-	}
-	for _, e := range list {
+	for _, e := range l.entries(s, boxes) {
 		s.out.line(`* %s (%s) "/" %s%s`, s.command.name, l.attributes(e), s.mailbox(e.Name), l.childInfo(e))
 		if hasStatus(e) {
-			s.tellStatus(e.Info, views[0], l.status)
-			views = views[1:]
+			s.tellStatus(e.Info, views[e.ID], l.status)
 		}
 	}
 	return nil

@@ -31,6 +31,7 @@ type Search struct {
 	SingleItem    bool   `json:"singleItem,omitempty"`
 	ConflictsOnly bool   `json:"conflictsOnly,omitempty"`
 	Tombstones    bool   `json:"tombstones,omitempty"`
+	Nearest       bool   `json:"nearest,omitempty"` // from one replica, which may lack acknowledged writes
 }
 
 // Found is what a search found. If More, NextStart is the first that was left.
