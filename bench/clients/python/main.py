@@ -5,6 +5,7 @@ A module of the folder clients has a function for each step; ../DESIGN.md says w
 
 import importlib
 import importlib.metadata
+import os
 import sys
 
 
@@ -19,3 +20,6 @@ def main(library, step, *arguments):
 
 if __name__ == "__main__":  # new processes import this file
     main(*sys.argv[1:])
+    # Libraries with threads in Rust sometimes abort while the interpreter ends, after their work is done.
+    sys.stdout.flush()
+    os._exit(0)
