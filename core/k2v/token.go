@@ -31,7 +31,7 @@ func Token(c crdt.Context) string {
 func ParseToken(token string) (crdt.Context, error) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(token)
 	switch {
-	case err != nil:
+	case err != nil || len(token) != base64.RawURLEncoding.EncodedLen(len(b)): // it skips line ends
 		return nil, invalid("causality token: not base64 of the URL alphabet without padding")
 	case len(b)%16 != 8 || len(b) > 8+16*tokenMax:
 		return nil, invalid("causality token: %d bytes; want 8, and 16 for each node", len(b))
