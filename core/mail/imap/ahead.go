@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// summaryBatch is how many summaries are asked for at a time.
-	summaryBatch = 1000
+	// summaryBatch is how many summaries are asked for at a time. A sender can make each take half a MiB.
+	summaryBatch = 100
 	// A FETCH reads up to aheadMessages at the same time, and stops when they have aheadBytes together.
 	aheadMessages = 32
 	aheadBytes    = 2 << 20
@@ -133,7 +133,7 @@ func (s *session) upcoming() (indexes []int) {
 		uid := p.accept(" UID")
 		p.expect(" FETCH ")
 		set := p.set(uid)
-		if p.space(); p.err != nil || !set.single() {
+		if p.space(); p.err != nil || !set.single() || len(indexes) == summaryBatch-1 {
 			break
 		}
 		some, _ := s.box.resolve(set) // The command itself will tell the error.

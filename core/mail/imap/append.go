@@ -28,8 +28,9 @@ func (p *parser) message() (m mail.NewMessage) {
 		p.refuse(no("", "The message is empty."))
 	case binary && bytes.IndexByte(m.Bytes, 0) >= 0:
 		p.refuse(no("UNKNOWN-CTE", "Binary parts are not stored. Encode them as base64."))
+	case !binary || wrapped: // In a binary part LF is data.
+		m.Bytes = withCRLF(m.Bytes)
 	}
-	m.Bytes = withCRLF(m.Bytes)
 	return m
 }
 

@@ -8,14 +8,15 @@
 //
 //  1. A session never shows a new message below a UIDNEXT that it has told.
 //  2. Sequence numbers change only when a command allows it. Until then expunged messages can be fetched.
-//  3. SELECT, EXAMINE, NOOP, CHECK and STATUS see all that any server has acknowledged before. Other commands
-//     see what this server has heard, and every change of their own session.
+//  3. SELECT, EXAMINE, NOOP, CHECK and STATUS see all that any server has acknowledged before. So do EXPUNGE
+//     and CLOSE before they remove a message. Other commands see what this server has heard, and every change
+//     of their own session.
 //  4. A client with QRESYNC is never told a HIGHESTMODSEQ above an expunge that is withheld.
 //  5. A session ends with BYE when its password is removed, or another session deletes its mailbox.
 //  6. NO [UNAVAILABLE] means that the command may have happened or not.
 //
 // Memory: sessions share the list of messages of a view. A session copies it only while it withholds an
-// expunge. Between commands it has one buffer, of 4 KiB. FETCH holds up to 1,000 summaries and a few MiB of
+// expunge. Between commands it has one buffer, of 4 KiB. FETCH holds up to 100 summaries and a few MiB of
 // messages. Large literals count against a budget of the server, of which each user has a share.
 //
 // Round trips: FETCH asks for summaries in batches, and reads 32 messages at the same time. It also does so

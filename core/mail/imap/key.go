@@ -2,6 +2,7 @@ package imap
 
 import (
 	"fmt"
+	"iter"
 	"strings"
 	"time"
 
@@ -38,8 +39,8 @@ type candidate struct {
 	// text is the whole message, and root its structure; nil until it is read.
 	text []byte
 	root *mime.Part
-	// folded has the texts of the body, and those with the headers, once a key has needed them.
-	folded [2][]string
+	// found says which needles the message has, once a key has asked for one of them.
+	found [2][]bool
 }
 
 func (c *candidate) message() *mail.Message { return &c.box.messages[c.index] }
@@ -54,11 +55,16 @@ type keyParser struct {
 	count    int
 	modSeq   bool
 	numbered bool // by sequence numbers
+	// needles are the texts of the keys BODY, and those of TEXT. One pass over a message looks for all.
+	needles [2][]string
 }
 
-// searched reads a text to search for, and returns it in UTF-8.
+// searched reads a text to search for, and returns it folded.
 func (p *keyParser) searched() string {
 	text, _ := mime.FromCharset(p.space().astring(), p.charset) // parseSearch refuses an unknown charset
+	if text = mime.Fold(text); len(text) > mime.NeedleMax {
+		p.refuse(no("LIMIT", fmt.Sprintf("A text to search for may have %d bytes.", mime.NeedleMax)))
+	}
 	return text
 }
 
@@ -104,8 +110,10 @@ func (p *keyParser) key() key {
 		return inField(word, p.searched())
 	case "HEADER":
 		return inField(p.space().astring(), p.searched())
-	case "BODY", "TEXT":
-		return inText(p.searched(), word == "TEXT")
+	case "BODY":
+		return p.inText(0, p.searched())
+	case "TEXT":
+		return p.inText(1, p.searched())
 	case "SENTBEFORE", "SENTON", "SENTSINCE":
 		return sent(p.day(strings.TrimPrefix(word, "SENT")))
 	default:
@@ -197,43 +205,50 @@ func sent(test func(time.Time) bool) key {
 }
 
 func inField(name, text string) key {
-	text = mime.Fold(text)
 	return func(c *candidate) verdict {
 		if !c.hasHeader {
 			return perhaps
 		}
 		for field := range mime.Fields(c.header) {
-			if field.Is(name) && strings.Contains(mime.Fold(field.Text()), text) {
-				return surely
+			if !field.Is(name) {
+				continue
+			}
+			for piece := range mime.Folded(field.Text()) {
+				if strings.Contains(piece, text) {
+					return surely
+				}
 			}
 		}
 		return never
 	}
 }
 
-func inText(text string, headers bool) key {
-	text = mime.Fold(text)
+// inText returns the key for a text of one of the two kinds of needles.
+func (p *keyParser) inText(kind int, text string) key {
+	i := len(p.needles[kind])
+	p.needles[kind] = append(p.needles[kind], text)
 	return func(c *candidate) verdict {
 		switch {
 		case text == "":
 			return surely
 		case c.root == nil:
 			return perhaps
+		case c.found[kind] == nil:
+			c.found[kind] = lookFor(p.needles[kind], mime.Texts(c.text, c.root, kind == 1))
 		}
-		folded := &c.folded[0]
-		if headers {
-			folded = &c.folded[1]
-		}
-		if *folded == nil {
-			for piece := range mime.Texts(c.text, c.root, headers) {
-				*folded = append(*folded, mime.Fold(piece))
-			}
-		}
-		for _, piece := range *folded {
-			if strings.Contains(piece, text) {
-				return surely
-			}
-		}
-		return never
+		return verdictOf(c.found[kind][i])
 	}
+}
+
+// lookFor reports for each needle whether one of some texts has it.
+func lookFor(needles []string, texts iter.Seq[string]) []bool {
+	found := make([]bool, len(needles))
+	for text := range texts {
+		for piece := range mime.Folded(text) {
+			for i, needle := range needles {
+				found[i] = found[i] || strings.Contains(piece, needle)
+			}
+		}
+	}
+	return found
 }

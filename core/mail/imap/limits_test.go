@@ -140,6 +140,9 @@ func TestLimits(t *testing.T) {
 		wantEnd(t, a.ask("SEARCH "+strings.Repeat("(", 500_000)), "t NO [LIMIT]")
 		wantEnd(t, a.ask("SEARCH "+strings.Repeat("NOT ", 1000)+"ALL"), "t OK")
 		wantEnd(t, a.ask(`LIST "" `+strings.Repeat("*a", 3000)), "t NO [LIMIT]")
+		wantEnd(t, a.ask("SEARCH BODY "+strings.Repeat("a", 5000)), "t NO [LIMIT]")
+		a.send(strings.Repeat("t", 2000) + " NOOP\r\n") // A tag is read again for each literal.
+		wantEnd(t, a.received(), "* BAD")
 
 		// A literal that is refused, but sent anyway, is not taken for commands.
 		commands := strings.Repeat("u LOGOUT\r\n", 110_000)
@@ -195,5 +198,51 @@ func TestSlowClients(t *testing.T) {
 		if wantEnd(t, bob.received(), "* BYE"); !deaf.ended || a.ended {
 			t.Errorf("ended: %v who reads nothing, %v who has much to send", deaf.ended, a.ended)
 		}
+	})
+}
+
+// The summary of a short message can be large. A client that reads nothing makes the server hold few of them.
+func TestFetchHoldsFewSummaries(t *testing.T) {
+	c := newCluster(t)
+	c.do(t, func(ctx context.Context) {
+		a := c.login(ctx, 0)
+		a.ask("APPEND INBOX " + literal("Content-Type: multipart/mixed; boundary=b\r\n\r\n"+
+			strings.Repeat("--b\r\n", 500)))
+		a.ask("SELECT INBOX")
+		for range 9 {
+			a.ask("COPY 1:* INBOX")
+		}
+		before := imap.LiveBytes()
+		a.stalled = true
+		c.Env.Go("client", func() { a.ask("FETCH 1:* BODYSTRUCTURE") })
+		_ = c.Env.Sleep(ctx, time.Second)
+		if grown := imap.LiveBytes() - before; grown > 12<<20 {
+			t.Errorf("the session holds %d bytes", grown)
+		}
+		a.stop()
+		_ = c.Env.Sleep(ctx, 2*time.Second)
+	})
+}
+
+// The searches of one user do not keep another one waiting. The time is the simulator's.
+func TestSearchesTakeTurns(t *testing.T) {
+	c := newCluster(t)
+	c.servers[0].SearchOneAtATime()
+	c.do(t, func(ctx context.Context) {
+		if _, err := c.Stores[0].AddUser(ctx, "bob@example.org", "password of bob", 0); err != nil {
+			t.Error(err)
+		}
+		a, bob := c.login(ctx, 0), c.connect(ctx, 0, true)
+		bob.ask(`LOGIN bob@example.org "password of bob"`)
+		a.ask("APPEND INBOX" + strings.Repeat(" "+literal("\r\nx"), 16) + "\r\nt SELECT INBOX")
+		bob.ask("APPEND INBOX " + literal("\r\nx") + "\r\nt SELECT INBOX")
+		c.Env.Go("client", func() { a.ask("SEARCH BODY x") })
+		_ = c.Env.Sleep(ctx, roundTrip/2)
+		began := c.Env.Now()
+		wantEnd(t, bob.ask("SEARCH BODY x"), "t OK")
+		if trips := (c.Env.Now() - began) / roundTrip; trips > 4 {
+			t.Errorf("the search of one message took %d round trips", trips)
+		}
+		_ = c.Env.Sleep(ctx, 20*roundTrip)
 	})
 }

@@ -100,7 +100,8 @@ func (s *session) login(address, password string) error {
 		return no("AUTHENTICATIONFAILED", "The address or the password is wrong.")
 	case err != nil: // A stranger learns no more. The reason is for Options.Login to log.
 		return no("UNAVAILABLE", "No login is possible now. Try again later.")
-	case !s.enter(account.Address()):
+	}
+	if s.presence = s.enter(account.Address()); s.presence == nil {
 		account.Close()
 		return bye("LIMIT", "The user has too many connections. Close one.")
 	}

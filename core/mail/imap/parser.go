@@ -91,8 +91,15 @@ func isAstring(c byte) bool { return isAtom(c) || c == ']' || c >= 0x80 }
 
 func (p *parser) atDigit() bool { return len(p.rest) > 0 && isDigit(p.rest[0]) }
 
+// tagMax is the length of the longest tag. The admission of each literal reads the tag again.
+const tagMax = 256
+
 func (p *parser) tag() string {
-	return p.span("a tag", func(c byte) bool { return c != '+' && isAtom(c) || c == ']' })
+	tag := p.span("a tag", func(c byte) bool { return c != '+' && isAtom(c) || c == ']' })
+	if len(tag) > tagMax {
+		p.refuse(bad("A tag may have %d bytes.", tagMax))
+	}
+	return tag
 }
 
 // word reads an atom, and returns it in upper case.

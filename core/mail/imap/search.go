@@ -191,8 +191,12 @@ func (c *search) read(ctx context.Context, s *session, m *content) (verdict, err
 	if err := ctx.Err(); err != nil {
 		return never, err
 	}
-	memory := 3 * size // as it is, decoded, and folded
-	if err := s.searches.Acquire(ctx, memory); err != nil {
+	memory := 8 * size // as it is, decoded, and twice as UTF-8, where a byte can become three
+	if err := s.presence.searchTurn.Lock(ctx); err != nil {
+		return never, err
+	}
+	err := s.searches.Acquire(ctx, memory)
+	if s.presence.searchTurn.Unlock(); err != nil {
 		return never, err
 	}
 	defer s.searches.Release(memory)

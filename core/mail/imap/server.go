@@ -59,8 +59,15 @@ type Server struct {
 	searches *rt.Semaphore
 	buffers  rt.Pool // of output
 
-	lock     rt.Locker
-	sessions map[string]int // by the address of the user
+	lock  rt.Locker
+	users map[string]*presence // by their address
+}
+
+// presence is what the sessions of a user share.
+type presence struct {
+	sessions int
+	// searchTurn is held by the one task that may wait for Server.searches. So users take turns.
+	searchTurn *rt.Mutex
 }
 
 // New returns a Server for the mail in a store.
@@ -74,7 +81,7 @@ func New(env rt.Env, store *mail.Store, o Options) *Server {
 	return &Server{
 		env: env, options: o, messageMax: store.MessageMax(),
 		transfers: fair.NewSemaphore(env, memory), searches: rt.NewSemaphore(env, memory),
-		buffers: env.NewPool(), lock: env.NewLock(), sessions: map[string]int{},
+		buffers: env.NewPool(), lock: env.NewLock(), users: map[string]*presence{},
 	}
 }
 
@@ -86,22 +93,26 @@ func (s *Server) Serve(ctx context.Context, conn Conn) error {
 	return session.end(session.serve())
 }
 
-// enter counts a session of a user, unless the user has too many.
-func (s *Server) enter(user string) bool {
+// enter counts a session of a user. It returns nil if the user has too many.
+func (s *Server) enter(user string) *presence {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	if s.sessions[user] == sessionsMax {
-		return false
+	p := s.users[user]
+	if p == nil {
+		p = &presence{searchTurn: rt.NewMutex(s.env)}
+		s.users[user] = p
+	} else if p.sessions == sessionsMax {
+		return nil
 	}
-	s.sessions[user]++
-	return true
+	p.sessions++
+	return p
 }
 
 // leave undoes enter.
 func (s *Server) leave(user string) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	if s.sessions[user]--; s.sessions[user] == 0 {
-		delete(s.sessions, user)
+	if s.users[user].sessions--; s.users[user].sessions == 0 {
+		delete(s.users, user)
 	}
 }

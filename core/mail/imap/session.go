@@ -28,6 +28,7 @@ type session struct {
 
 	account    *mail.Account // nil before the login
 	user       string        // the account's address
+	presence   *presence
 	password   string
 	enabled    extensions
 	compressed bool
@@ -91,6 +92,9 @@ func (s *session) step() error {
 	if c.traits&selects != 0 && s.box != nil && (c.wrong == nil || c.wrong.kind == "NO") {
 		s.unselect()
 		s.out.line("* OK [CLOSED] The previous mailbox is closed.")
+	}
+	if c.name == "SEARCH" && s.box != nil && c.wrong != nil && c.wrong.kind == "NO" {
+		s.box.saved = nil // The next command may use $, and must not get an older result (RFC 5182 §2.1).
 	}
 	switch s.command = c; {
 	case c.wrong != nil:

@@ -109,20 +109,25 @@ func parseExpunge(p *parser) action {
 }
 
 // expunge removes the messages that have \Deleted, and that are chosen; nil chooses all. It leaves a mailbox
-// that is read-only as it is.
+// that is read-only as it is. Cost: two round trips; none if this server knows of no such message.
 func (s *session) expunge(chosen func(mail.UID) bool) error {
 	v, err := s.newest()
 	if err != nil || s.box.readOnly {
 		return err
 	}
-	var uids mail.UIDSet
-	for i := range v.Messages {
-		if m := &v.Messages[i]; (chosen == nil || chosen(m.UID)) && m.Flags.Has(mail.Deleted) {
-			uids = uids.Add(m.UID)
+	marked := func(v *mail.View) (uids mail.UIDSet) {
+		for i := range v.Messages {
+			if m := &v.Messages[i]; (chosen == nil || chosen(m.UID)) && m.Flags.Has(mail.Deleted) {
+				uids = uids.Add(m.UID)
+			}
 		}
+		return uids
 	}
-	if len(uids) > 0 {
-		_, err = s.box.Expunge(s.ctx, uids)
+	if len(marked(v)) == 0 {
+		return nil
+	}
+	if v, err = s.box.Sync(s.ctx); err == nil { // Another server may have taken the flag away.
+		_, err = s.box.Expunge(s.ctx, marked(v))
 	}
 	return selectedError(err)
 }

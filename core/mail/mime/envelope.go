@@ -18,15 +18,23 @@ const (
 	bccField     = 7
 )
 
+// envelopeMax is how many bytes of a header go into an envelope. Each can take some forty in memory.
+const envelopeMax = 256 << 10
+
 // AppendEnvelope appends the value of ENVELOPE, with its outer parentheses. Of a repeated field it takes all
-// addresses, or the last text.
+// addresses, or the last text. A field that does not fit into 256 KiB with those before it is left out.
 func AppendEnvelope(dst, header []byte) []byte {
 	var texts [len(envelopeFields)][]byte
 	var lists [len(envelopeFields)][]address
+	room := envelopeMax
 	for f := range Fields(header) {
-		if i := slices.IndexFunc(envelopeFields[:], f.Is); i >= fromField && i <= bccField {
+		i := slices.IndexFunc(envelopeFields[:], f.Is)
+		if i < 0 || len(f.Raw) > room {
+			continue
+		}
+		if room -= len(f.Raw); i >= fromField && i <= bccField {
 			lists[i] = appendAddresses(lists[i], f.Value)
-		} else if i >= 0 {
+		} else {
 			texts[i] = f.Value
 		}
 	}

@@ -158,6 +158,15 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
+// A byte of an address can take nine in an envelope, and 16 while it is parsed.
+func TestEnvelopeOfHugeHeader(t *testing.T) {
+	from := "From: \"" + strings.Repeat("\x00", 100_000) + "\" <a@b>\n"
+	got := AppendEnvelope(nil, []byte(strings.Repeat(from, 10)+"Subject: last\n"))
+	if len(got) > 3<<20 || !bytes.HasPrefix(got, []byte(`(NIL "last" (`)) {
+		t.Errorf("got %d bytes: %.20q", len(got), got)
+	}
+}
+
 func TestAppendFields(t *testing.T) {
 	const header = "To: a,\r\n b\r\nno colon\r\nTop: c\r\nto : d\r\n\r\nTo: body\r\n"
 	for not, want := range map[bool]string{
@@ -203,6 +212,20 @@ func TestSearch(t *testing.T) {
 				t.Errorf("%q with headers=%v: found=%v", needle, headers, found)
 			}
 		}
+	}
+}
+
+// The pieces are Fold of the whole, also where a step ends within a letter, or between its accents.
+func TestFolded(t *testing.T) {
+	for short := range 8 {
+		text := strings.Repeat("x", foldStep-short) + "ü\u0301\u0323\ufdfa end"
+		pieces := slices.Collect(Folded(text))
+		if len(pieces) != 2 || pieces[0]+pieces[1][NeedleMax:] != Fold(text) {
+			t.Errorf("%d bytes before the step: %d other pieces", short, len(pieces))
+		}
+	}
+	if got := slices.Collect(Folded("")); !slices.Equal(got, []string{""}) {
+		t.Errorf("the empty text has the pieces %q", got)
 	}
 }
 

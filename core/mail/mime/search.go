@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"golang.org/x/text/unicode/norm"
 )
@@ -17,6 +18,29 @@ func Fold(text string) string {
 		return strings.ToUpper(text)
 	}
 	return strings.ToTitle(norm.NFKD.String(text))
+}
+
+// NeedleMax is the length of the longest folded text that is found in the pieces of Folded, in bytes.
+const NeedleMax = 4 << 10
+
+// foldStep is about how many bytes are folded at a time. Each can become eleven.
+const foldStep = 64 << 10
+
+// Folded yields Fold of a text of UTF-8 in pieces, at least one. They overlap by NeedleMax bytes.
+func Folded(text string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for rest, piece := text, ""; ; {
+			n := min(len(rest), foldStep)
+			for n < len(rest) && !utf8.RuneStart(rest[n]) {
+				n++
+			}
+			n += norm.NFKD.NextBoundaryInString(rest[n:], true) // Accents stay with their letter.
+			piece, rest = piece[max(0, len(piece)-NeedleMax):]+Fold(rest[:n]), rest[n:]
+			if !yield(piece) || rest == "" {
+				return
+			}
+		}
+	}
 }
 
 // Texts yields what SEARCH BODY looks at, as UTF-8: the decoded body of each part that is text. With headers
