@@ -24,6 +24,7 @@ type Account struct {
 
 	// The server's lock guards the rest.
 	sessions     int
+	closed       time.Duration          // when a session last ended
 	passwords    map[string]cipher.AEAD // of those that have logged in, by their hash
 	roots        []byte                 // keySize bytes each, the newest first
 	wrapped      map[string][]byte      // content keys that were read, and not used yet
@@ -48,7 +49,7 @@ func (a *Account) Close() {
 	a.lock.Lock()
 	defer a.lock.Unlock()
 	a.sessions--
-	a.used = a.env.Now()
+	a.used, a.closed = a.env.Now(), a.env.Now()
 }
 
 // Address returns the user's main address.

@@ -3,6 +3,8 @@ package mail_test
 import (
 	"context"
 	"fmt"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -90,6 +92,53 @@ func TestPasswords(t *testing.T) {
 			all)
 		check(a.SetPassword(s.ctx, mail.Recovery, ""))
 		s.refused("the last password", a.SetPassword(s.ctx, mail.Main, ""), mail.ErrInvalid)
+	})
+}
+
+// TestNoDirectory: a store that lacks its directory bounces no mail.
+func TestNoDirectory(t *testing.T) {
+	play(t, func(s *scene) {
+		store := s.faulty(0, func(*http.Request) *http.Response {
+			return &http.Response{StatusCode: 404,
+				Body: io.NopCloser(strings.NewReader(`{"code":"NoSuchBucket"}`))}
+		})
+		code, _ := mail.Reply(s.deliver(store, "x"))
+		s.want("the reply", code, 451)
+	})
+}
+
+// TestKeysAreDropped: mail that keeps arriving does not keep a user's keys in memory.
+func TestKeysAreDropped(t *testing.T) {
+	play(t, func(s *scene) {
+		a := s.login(0)
+		a.Close()
+		for range 3 {
+			s.sleep(4 * time.Minute)
+			check(s.deliver(s.Stores[0], "x"))
+		}
+		s.want("the account is still there", s.login(0) == a, false)
+	})
+}
+
+// TestDeliveryAfterRekey: a session whose keys are out of date does not hold up mail by the quota.
+func TestDeliveryAfterRekey(t *testing.T) {
+	play(t, func(s *scene) {
+		check(s.Stores[0].SetQuota(s.ctx, world.MailAddress, 1000))
+		s.login(1) // the thief
+		a := s.login(0)
+		must(a.Rekey(s.ctx, "new"))
+		must(a.Create(s.ctx, "under the new key", ""))
+		check(s.deliver(s.Stores[1], "x"))
+	})
+}
+
+// TestReplacedKey: a login notices a replaced public key, also with a password that the server remembers.
+func TestReplacedKey(t *testing.T) {
+	play(t, func(s *scene) {
+		check(s.login(0).ReplaceKey(s.ctx))
+		for _, store := range s.Stores[:2] {
+			s.refused("login", s.tryLogin(store, world.MailAddress, world.MailPassword), mail.ErrDamaged)
+		}
 	})
 }
 

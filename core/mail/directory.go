@@ -55,7 +55,8 @@ func canonical(text string) (string, error) {
 	return strings.ToLower(text), nil
 }
 
-// readAddress returns the row of an address. Errors: ErrNoUser.
+// readAddress returns the row of an address. Errors: ErrNoUser, but not if the directory is missing: that
+// would bounce the mail of all users.
 func (s *server) readAddress(ctx context.Context, text string) (a address, err error) {
 	name, err := canonical(text)
 	if err != nil {
@@ -65,7 +66,9 @@ func (s *server) readAddress(ctx context.Context, text string) (a address, err e
 	if err == nil {
 		a, err = load[address](valueOf(found[0]...), kindAddress)
 	}
-	if err == nil && a.Bucket == "" || noBucket(err) {
+	if noBucket(err) {
+		err = fmt.Errorf("mail has no users yet: %w", err)
+	} else if err == nil && a.Bucket == "" {
 		err = fmt.Errorf("%w: %s", ErrNoUser, name)
 	}
 	return a, err
@@ -134,7 +137,7 @@ func (s *Store) AddUser(ctx context.Context, text, password string, quota int64)
 	}
 	if _, err := s.readAddress(ctx, name); err == nil {
 		return "", fmt.Errorf("address %s %w", name, ErrExists)
-	} else if !errors.Is(err, ErrNoUser) {
+	} else if !errors.Is(err, ErrNoUser) && !noBucket(err) {
 		return "", err
 	}
 	u := s.user(Directory + "-" + hex.EncodeToString(s.env.Secret(8)))

@@ -4,3 +4,14 @@ import "context"
 
 // Checkpoint does now what is due only after many rows.
 func (m *Mailbox) Checkpoint(ctx context.Context) error { return m.checkpoint(ctx) }
+
+// Sweep does now what is due once a day.
+func (a *Account) Sweep(ctx context.Context) error { return a.sweep(ctx) }
+
+// ReplaceKey gives the user another public key, as whoever controls a node can.
+func (a *Account) ReplaceKey(ctx context.Context) error {
+	return a.changeProfile(ctx, func(p *profile) (err error) {
+		p.Public, err = a.config.Vault.PublicKey(make([]byte, keySize))
+		return err
+	})
+}

@@ -181,6 +181,39 @@ func TestLatePointer(t *testing.T) {
 	})
 }
 
+// TestSuspendedSweep: a machine sleeps for eight days in the middle of a sweep, and its time-outs with it. A
+// message has moved meanwhile to a mailbox that the sweep had read. It must stay.
+func TestSuspendedSweep(t *testing.T) {
+	play(t, func(s *scene) {
+		setWall := func(d time.Duration) {
+			s.Env.SetWallOffset(d)
+			for _, m := range s.Machines {
+				m.SetWall(d)
+			}
+		}
+		c, meanwhile := s.MailConfig(s.Env, 0, s.Key), func() {}
+		next := c.K2V.HTTP
+		c.K2V.HTTP = doer(func(r *http.Request) (*http.Response, error) {
+			answer, err := next.Do(r)
+			if strings.HasSuffix(r.URL.Path, "/box/2") { // Archive, which is read first
+				meanwhile()
+			}
+			return answer, err
+		})
+		a, b := must(mail.New(s.Env, c).Login(s.ctx, world.MailAddress, world.MailPassword)), s.login(1)
+		s.add(b, mail.Inbox, "kept")
+		setWall(8 * 24 * time.Hour)
+		meanwhile = func() {
+			inbox := s.open(b, mail.Inbox)
+			second(b.Move(s.ctx, inbox, "Archive", inbox.View().Messages))
+			setWall(16 * 24 * time.Hour)
+			meanwhile = func() {}
+		}
+		s.want("the sweep fails", a.Sweep(s.ctx) != nil, true)
+		s.want("Archive", s.show(b, "Archive"), "1 kept")
+	})
+}
+
 // TestWithoutPolls: a mailbox that K2V refuses to poll is still read and followed, across checkpoints.
 func TestWithoutPolls(t *testing.T) {
 	play(t, func(s *scene) {

@@ -47,7 +47,8 @@ func (a *Account) sweepIfDue(ctx context.Context) error {
 // sweep removes old deleted mailboxes, and then the objects that no mailbox names. Young objects stay: their
 // rows may be on their way.
 func (a *Account) sweep(ctx context.Context) error {
-	before := a.env.Wall().Add(-a.config.KeepDeleted - skewMax)
+	began := a.env.Wall()
+	before := began.Add(-a.config.KeepDeleted - skewMax)
 	t, err := a.purge(ctx, before)
 	if err != nil {
 		return err
@@ -60,6 +61,10 @@ func (a *Account) sweep(ctx context.Context) error {
 		if err := newMailbox(a, box.ID).addNames(ctx, named); err != nil {
 			return err
 		}
+	}
+	// A time-out does not count while the machine sleeps. Unix times have no monotonic part.
+	if took := time.Duration(a.env.Wall().Unix()-began.Unix()) * time.Second; took.Abs() > sweepMax {
+		return fmt.Errorf("the clock has moved by %v during the sweep", took)
 	}
 	return a.eachObject(ctx, "", before, func(ctx context.Context, key string) error {
 		blob, isRaw := strings.CutPrefix(key, rawPrefix)

@@ -120,8 +120,7 @@ func (u *user) login(ctx context.Context, p *profile, password string) (*Account
 		c = u.account.passwords[u.account.hash(password)]
 	}
 	u.lock.Unlock()
-	known := c != nil
-	if !known {
+	if c == nil {
 		key, err := u.config.Vault.Stretch(ctx, password, p.Salt)
 		if err != nil {
 			return nil, err
@@ -132,13 +131,10 @@ func (u *user) login(ctx context.Context, p *profile, password string) (*Account
 	if roots == nil {
 		return nil, ErrPassword
 	}
-	if !known {
-		if public, err := u.config.Vault.PublicKey(roots[:keySize]); err != nil {
-			return nil, err
-		} else if !bytes.Equal(public, p.Public) {
-			return nil, fmt.Errorf("the public key of %s is %w: somebody has replaced it", p.Address,
-				ErrDamaged)
-		}
+	if public, err := u.config.Vault.PublicKey(roots[:keySize]); err != nil {
+		return nil, err
+	} else if !bytes.Equal(public, p.Public) {
+		return nil, fmt.Errorf("the public key of %s is %w: somebody has replaced it", p.Address, ErrDamaged)
 	}
 	u.lock.Lock()
 	defer u.lock.Unlock()

@@ -62,14 +62,16 @@ func (a *Account) readAll(ctx context.Context) ([]Info, []*View, error) {
 	return t.mailboxes(), views, err
 }
 
-// readUsage returns the bytes of all messages: exactly if the user is logged in, else by the row.
+// readUsage returns the bytes of all messages: exactly if the user is logged in, else by the row. That also
+// serves if a mailbox cannot be read, such as by keys from before a Rekey: it must not hold up new mail.
 func (u *user) readUsage(ctx context.Context) (int64, error) {
 	u.lock.Lock()
 	a := u.account
 	u.lock.Unlock()
 	if a != nil {
-		used, _, err := a.Usage(ctx)
-		return used, err
+		if used, _, err := a.Usage(ctx); err == nil {
+			return used, nil
+		}
 	}
 	found, err := u.search(ctx, single(accountPartition, usageKey))
 	if err != nil {

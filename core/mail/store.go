@@ -88,14 +88,13 @@ func (s *server) dropIdle() (accounts []*Account) {
 	defer s.lock.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(s.users)) {
 		u := s.users[name]
-		idle := s.env.Now() - u.used
 		switch a := u.account; {
-		case a != nil && (a.sessions > 0 || idle < accountIdle):
+		case a != nil && (a.sessions > 0 || s.env.Now()-a.closed < accountIdle):
 			accounts = append(accounts, a)
 		case a != nil:
 			a.dropSummaries()
 			u.account = nil
-		case idle > userIdle:
+		case s.env.Now()-u.used > userIdle:
 			delete(s.users, name)
 		}
 	}
