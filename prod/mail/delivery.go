@@ -2,6 +2,7 @@ package mail
 
 import (
 	"context"
+	netmail "net/mail"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +20,8 @@ const (
 	// A message goes to up to copiesMax recipients at a time, whose copies take up to copiesBytes.
 	copiesMax   = 16
 	copiesBytes = 1 << 20
+	// pathMax bounds an address in an envelope. Senders of bulk mail exceed addressMax.
+	pathMax = 900
 )
 
 // envelope is the sender and the recipients of a message.
@@ -45,18 +48,31 @@ type delivery struct {
 
 // checkAddress refuses an address that does not fit into a header field.
 func checkAddress(address string) error {
-	if len(address) > addressMax || strings.ContainsFunc(address, unicode.IsControl) {
+	if len(address) > pathMax || strings.ContainsFunc(address, unicode.IsControl) {
 		return refusal(553, 1, 3, "the address is too long, or has control characters")
 	}
 	return nil
 }
 
+// quoted returns an address as SMTP and header fields write it. go-smtp has removed its quotes, and without
+// them a part of it may pass for another address.
+func quoted(address string) string {
+	if !strings.Contains(address, "@") { // none, or postmaster
+		return address
+	}
+	path := (&netmail.Address{Address: address}).String()
+	return path[1 : len(path)-1]
+}
+
 // Mail implements smtp.Session.
 func (d *delivery) Mail(from string, _ *smtp.MailOptions) error {
+	if err := checkAddress(from); err != nil {
+		return err
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.open.from, d.open.via = from, d.via
-	return checkAddress(from)
+	return nil
 }
 
 // Rcpt implements smtp.Session.
@@ -100,7 +116,8 @@ func (s *Server) deliver(ctx context.Context, e envelope, message []byte, tell f
 	tasks := max(1, min(copiesMax, copiesBytes/(1+len(message))))
 	received := "Received: " + e.via + ";\r\n\t" + s.Env.Wall().Format(time.RFC1123Z) + "\r\n"
 	return rt.Each(ctx, s.Env, "deliver", tasks, len(e.to), func(ctx context.Context, i int) error {
-		trace := "Return-Path: <" + e.from + ">\r\nDelivered-To: " + e.to[i].address + "\r\n" + received
+		trace := "Return-Path: <" + quoted(e.from) + ">\r\nDelivered-To: " + quoted(e.to[i].address) +
+			"\r\n" + received
 		tell(i, s.counted(e.to[i].user.Deliver(ctx, slices.Concat([]byte(trace), message))))
 		return nil
 	})

@@ -10,7 +10,7 @@
 //  2. An address may send ten wrong passwords, and then one a minute.
 //  3. LMTP accepts only clients on this machine, and in the networks that the operator names.
 //  4. A message is refused for good only if trying again cannot help. A message that was cut off is not
-//     delivered.
+//     delivered, unless its own author ends TLS in order within the last chunk of BDAT.
 //  5. Users send only in their own name.
 //  6. The memory for messages in hand and for stretching passwords is bounded.
 package mail

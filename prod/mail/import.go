@@ -87,11 +87,14 @@ func (m sourceMessage) outline() outline { return outline{m.date.Unix(), m.size}
 
 // mailbox imports one mailbox.
 func (im *Import) mailbox(ctx context.Context, box sourceMailbox, r *Receipt) error {
-	list, err := im.From.open(box.there)
+	list, count, err := im.From.open(box.there)
 	if err != nil {
 		return err
 	}
-	r.Messages = len(list)
+	if r.Messages = max(count, len(list)); len(list) < count {
+		r.Faults = append(r.Faults, fmt.Sprintf("the source has listed only %d of its %d messages", len(list),
+			count))
+	}
 	info, err := im.target(ctx, box)
 	if err != nil {
 		return err
@@ -106,8 +109,11 @@ func (im *Import) mailbox(ctx context.Context, box sourceMailbox, r *Receipt) er
 		o := outline{m.Date().Unix(), int64(m.Size)}
 		have.unread[o] = append(have.unread[o], m.Blob)
 	}
-	list = have.mayLack(list)
-	r.Present = r.Messages - len(list)
+	listed := len(list)
+	if list, err = have.mayLack(ctx, views[0].Messages, list); err != nil {
+		return err
+	}
+	r.Present = listed - len(list)
 	for len(list) > 0 {
 		n, size := 0, int64(0)
 		for ; n < min(len(list), batchMessages) && size < batchBytes; n++ {
@@ -170,16 +176,37 @@ type content struct {
 	sum [sha256.Size]byte
 }
 
-// mayLack leaves out the messages whose outline the mailbox has as often as the source. So a repeated import
-// fetches little.
-func (h *holdings) mayLack(list []sourceMessage) []sourceMessage {
-	there := map[outline]int{}
-	for _, m := range list {
-		there[m.outline()]++
+// mayLack leaves out the messages whose outline and Message-ID the mailbox has as often as the source. So a
+// repeated import fetches little. The outline alone is not enough: an earlier move may have given all
+// messages one date.
+func (h *holdings) mayLack(ctx context.Context, here []mail.Message, there []sourceMessage) (
+	[]sourceMessage, error) {
+	type label struct {
+		outline
+		id string
 	}
-	return slices.DeleteFunc(list, func(m sourceMessage) bool {
-		return len(h.unread[m.outline()]) >= there[m.outline()]
-	})
+	lacking := map[label]int{}
+	for _, m := range there {
+		lacking[label{m.outline(), m.id}]++
+	}
+	for part := range slices.Chunk(here, 1000) {
+		blobs := make([]mail.BlobID, len(part))
+		for i, m := range part {
+			blobs[i] = m.Blob
+		}
+		summaries, err := h.account.Summaries(ctx, blobs)
+		if err != nil {
+			return nil, err
+		}
+		for i, s := range summaries {
+			if s != nil {
+				lacking[label{outline{part[i].Date().Unix(), s.Size}, messageID(s.Header)}]--
+			}
+		}
+	}
+	return slices.DeleteFunc(there, func(m sourceMessage) bool {
+		return m.id != "" && lacking[label{m.outline(), m.id}] <= 0
+	}), nil
 }
 
 // match reports whether the mailbox has a message with these bytes and this date. Each matches once.

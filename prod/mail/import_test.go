@@ -1,6 +1,7 @@
 package mail_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -30,6 +31,17 @@ func (t sevenBits) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// hiding is a session whose mailbox Hiding has one message more than it lists.
+type hiding struct{ imapserver.SessionIMAP4rev2 }
+
+func (h hiding) Select(name string, o *imap.SelectOptions) (*imap.SelectData, error) {
+	data, err := h.SessionIMAP4rev2.Select(name, o)
+	if name == "Hiding" {
+		data.NumMessages++
+	}
+	return data, err
+}
+
 // oldServer runs another IMAP server, and returns its address and a client of its user.
 func oldServer(t *testing.T) (string, *imapclient.Client) {
 	users := imapmemserver.New()
@@ -37,7 +49,7 @@ func oldServer(t *testing.T) (string, *imapclient.Client) {
 	server := imapserver.New(&imapserver.Options{InsecureAuth: true, DebugWriter: sevenBits{t},
 		Caps: imap.CapSet{imap.CapIMAP4rev1: {}, imap.CapIMAP4rev2: {}, imap.CapListExtended: {}},
 		NewSession: func(*imapserver.Conn) (imapserver.Session, *imapserver.GreetingData, error) {
-			return users.NewSession(), nil, nil
+			return hiding{users.NewSession().(imapserver.SessionIMAP4rev2)}, nil, nil
 		}})
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
 	go server.Serve(l)
@@ -112,6 +124,43 @@ func TestImport(t *testing.T) {
 		if slices.ContainsFunc(subscribed, func(l *imap.ListData) bool { return l.Mailbox == name }) != want {
 			t.Errorf("%s is subscribed: want %v", name, want)
 		}
+	}
+}
+
+// TestImportMissesNothing: a message is not taken for another one of its date and size. A source that lists
+// fewer messages than it has is named.
+func TestImportMissesNothing(t *testing.T) {
+	r := newRig(t, nil)
+	addr, old := oldServer(t)
+	account, date := must(r.store.Login(t.Context(), alice, password)), time.Unix(1e9, 0)
+	for mailbox, texts := range map[string][2]string{ // here, and there
+		"Hiding": {note, note},
+		"INBOX":  {"Message-ID: <1@a>\r\n" + note, "Message-ID: <2@a>\r\n" + note},
+		"Junk":   {note + "one", note + "two"},
+		"Sent":   {"Message-ID: <1@a>\r\n\r\none", "Message-ID: <1@a>\r\n\r\ntwo"}, // so it is not fetched
+	} {
+		account.Create(t.Context(), mailbox, "") // it may exist
+		_, _, err := account.Append(t.Context(), mailbox,
+			coremail.NewMessage{Bytes: []byte(texts[0]), Date: date})
+		if err := errors.Join(err, old.Create(mailbox, nil).Wait()); err != nil {
+			t.Fatal(err)
+		}
+		w := old.Append(mailbox, int64(len(texts[1])), &imap.AppendOptions{Time: date})
+		io.WriteString(w, texts[1])
+		w.Close()
+		must(w.Wait())
+	}
+	im := mail.Import{To: account, MessageMax: messageMax,
+		From: must(mail.OpenSource(t.Context(), must(mail.ParseSource("imap://"+addr)), "old", "secret"))}
+	defer im.From.Close()
+	var got []string
+	for _, one := range must(im.Run(t.Context())) {
+		got = append(got, fmt.Sprint(one.Mailbox, " ", one.Messages, one.Present, one.Copied, one.Faults))
+	}
+	want := []string{"Hiding 2 1 0 [the source has listed only 1 of its 2 messages]", "INBOX 1 0 1 []",
+		"Junk 1 0 1 []", "Sent 1 1 0 []"}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("receipts (-want +got):\n%s", diff)
 	}
 }
 

@@ -8,11 +8,13 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"granary/core/api/audit"
 	"granary/core/fair"
 	"granary/core/mail"
+	"granary/core/rt"
 	"granary/prod/inbound"
 )
 
@@ -38,7 +40,14 @@ func (s *Server) login(ctx context.Context, protocol string, c net.Conn, address
 	if local(c) { // such as webmail, whose users should not lock each other out
 		client.Address = "local " + strings.ToLower(claimed)
 	}
-	account, err := s.check(fair.With(ctx, client), address, password)
+	var account *mail.Account
+	err := s.guesses.try(ctx, client.Address, func() (err error) {
+		ctx := fair.With(ctx, client)
+		if err = s.Prepare(ctx); err == nil {
+			account, err = s.Store.Login(ctx, address, password)
+		}
+		return err
+	})
 	e := audit.Entry{API: protocol, From: c.RemoteAddr().String(), Key: claimed, Operation: "Login"}
 	switch {
 	case err == nil:
@@ -57,19 +66,57 @@ func (s *Server) login(ctx context.Context, protocol string, c net.Conn, address
 	return account, err
 }
 
-// check checks a password, unless the client of ctx has sent too many wrong ones. Guesses that run at the
+// guesses limits the wrong passwords of each client. Safe for concurrent use.
+type guesses struct {
+	failures *fair.Limiter
+	mu       sync.Mutex
+	turns    map[string]*turns // of the clients that are logging in
+}
+
+// turns lets a client have failuresMax passwords checked at a time.
+type turns struct {
+	running chan struct{}
+	logins  int // that run or wait
+}
+
+func newGuesses(env rt.Env) *guesses {
+	return &guesses{failures: fair.NewLimiter(env, 1, (failuresMax-1)*failureCost),
+		turns: map[string]*turns{}}
+}
+
+// try runs the check of a password, unless the client has sent too many wrong ones. Checks that run at the
 // same time are all counted, so the client waits longer afterwards.
-func (s *Server) check(ctx context.Context, address, password string) (*mail.Account, error) {
-	client := fair.Of(ctx).Address
-	if _, ok := s.failures.Reserve(client, 0, 0); !ok {
-		return nil, errGuessing
+func (g *guesses) try(ctx context.Context, client string, check func() error) error {
+	t := g.count(client, 1)
+	defer g.count(client, -1)
+	select {
+	case t.running <- struct{}{}:
+		defer func() { <-t.running }()
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	if err := s.Prepare(ctx); err != nil {
-		return nil, err
+	if _, ok := g.failures.Reserve(client, 0, 0); !ok {
+		return errGuessing
 	}
-	account, err := s.Store.Login(ctx, address, password)
-	if errors.Is(err, mail.ErrPassword) {
-		s.failures.Reserve(client, int(failureCost.Seconds()), math.MaxInt64)
+	err := check()
+	// A password that the store remembers needs no place in the queue. So a full queue refutes a guess, too.
+	if errors.Is(err, mail.ErrPassword) || errors.Is(err, errLoginsWait) {
+		g.failures.Reserve(client, int(failureCost.Seconds()), math.MaxInt64)
 	}
-	return account, err
+	return err
+}
+
+// count adds to the logins of a client, and returns its turns.
+func (g *guesses) count(client string, logins int) *turns {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	t := g.turns[client]
+	if t == nil {
+		t = &turns{running: make(chan struct{}, failuresMax)}
+		g.turns[client] = t
+	}
+	if t.logins += logins; t.logins == 0 {
+		delete(g.turns, client)
+	}
+	return t
 }

@@ -78,7 +78,7 @@ func (r *relaying) begin(ctx context.Context, from string, o *smtp.MailOptions) 
 		return fmt.Errorf("relay %s: %v", r.URL.Host, err)
 	}
 	r.client.Store(c)
-	return c.Mail(from, &smtp.MailOptions{Size: o.Size, UTF8: o.UTF8})
+	return c.Mail(quoted(from), &smtp.MailOptions{Size: o.Size, UTF8: o.UTF8})
 }
 
 func (r *relaying) add(to string) error {
@@ -89,7 +89,7 @@ func (r *relaying) add(to string) error {
 	if err := checkAddress(to); err != nil {
 		return err
 	}
-	return c.Rcpt(to, nil)
+	return c.Rcpt(quoted(to), nil)
 }
 
 func (r *relaying) send(message []byte) error {

@@ -48,7 +48,7 @@ type Server struct {
 	imap       *imap.Server
 	lmtp       *smtp.Server
 	submission *smtp.Server
-	failures   *fair.Limiter   // of logins
+	guesses    *guesses
 	memory     *fair.Semaphore // for messages in hand, in bytes
 
 	sessions   *rt.Group // the listeners, and the connections of IMAP
@@ -65,7 +65,7 @@ func New(c Config) *Server {
 	if c.Audit == nil {
 		c.Audit = func(audit.Entry) {}
 	}
-	s := &Server{Config: c, failures: fair.NewLimiter(c.Env, 1, (failuresMax-1)*failureCost),
+	s := &Server{Config: c, guesses: newGuesses(c.Env),
 		memory:     fair.NewSemaphore(c.Env, max(memoryMin, memoryMessages*c.Store.MessageMax())),
 		background: rt.NewGroup(c.Env, c.Env.Background())}
 	s.stopping, s.stop = c.Env.WithCancel(c.Env.Background())

@@ -76,7 +76,8 @@ type smtpConn struct {
 	stopping context.Context
 }
 
-// Read implements net.Conn. It never returns io.EOF, which go-smtp takes for the end of a BDAT chunk.
+// Read implements net.Conn. It never returns io.EOF, which go-smtp takes for the end of a BDAT chunk. TLS
+// above it still does, if the client ends that in order.
 func (c *smtpConn) Read(p []byte) (n int, err error) {
 	err = until(c.stopping, c.SetReadDeadline, func() (err error) {
 		n, err = c.Conn.Read(p)

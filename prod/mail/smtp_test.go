@@ -51,9 +51,24 @@ func TestLMTP(t *testing.T) {
 	l := r.smtp(r.dial(config.LMTP, near), "LHLO")
 	l.send("carol@example.net", bob+" alice+list@example.org", long, 452, 250)
 	l.send("", bob, note, 250)
-	l.say("MAIL FROM:<\"a\rb\"@example.net>", 553)
 	r.wantInbox(alice, delivered("carol@example.net", "alice+list@example.org", byLMTP, long))
 	r.wantInbox(bob, delivered("", bob, byLMTP, note))
+}
+
+// TestSenders: Return-Path has the sender as it was given, also a long one, and never one that was refused.
+func TestSenders(t *testing.T) {
+	r := newRig(t, nil)
+	l := r.smtp(r.dial(config.LMTP, near), "LHLO")
+	const quoted = `"carol > dave"@example.net`
+	long := strings.Repeat("x", 300) + "@example.net"
+	l.say("MAIL FROM:<"+quoted+">", 250)
+	l.say("RCPT TO:<"+alice+">", 250)
+	l.say("MAIL FROM:<\"a\rb\"@example.net>", 553)
+	l.say("DATA", 354)
+	l.say(note+".", 250)
+	r.wantInbox(alice, delivered(quoted, alice, byLMTP, note))
+	l.send(long, bob, note, 250)
+	r.wantInbox(bob, delivered(long, bob, byLMTP, note))
 }
 
 // TestRule3: a mail server on another machine delivers only from a network that is named.
@@ -111,7 +126,7 @@ func TestRule5(t *testing.T) {
 	s.say("MAIL FROM:<"+bob+">", 550)
 	for _, header := range []string{"From: " + bob, "From: " + alice + ", " + bob, "Subject: no author",
 		"From: " + alice + "\r\nFrom: " + bob, "From : " + bob + "\r\nFrom: " + alice,
-		"Subject: a\rFrom: " + bob + "\r\nFrom: " + alice} {
+		"Subject: a\rFrom: " + bob + "\r\nFrom: " + alice, note + "a line with\ra lone CR"} {
 		s.send(alice, bob, header+"\r\n\r\ntext\r\n", 550)
 	}
 	s.say("MAIL FROM:<"+alice+">", 250)
@@ -182,6 +197,12 @@ func TestRelay(t *testing.T) {
 	s.say("DATA", 354)
 	s.say(note+"..dot\r\n.", 250)
 	if text, want := <-got, "granary from "+alice+" to carol@example.net\n"+note+".dot\r\n"; text != want {
+		t.Errorf("the relay got %q, want %q", text, want)
+	}
+	secrets <- "secret"
+	const from, to = `"alice+a b"@example.org`, `"c>d"@example.net`
+	s.send(from, to, note, 250)
+	if text, want := <-got, "granary from alice+a b@example.org to c>d@example.net\n"+note; text != want {
 		t.Errorf("the relay got %q, want %q", text, want)
 	}
 	secrets <- "changed"

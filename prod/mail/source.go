@@ -1,6 +1,7 @@
 package mail
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	netmail "net/mail"
 	"net/url"
 	"slices"
 	"strings"
@@ -135,20 +137,35 @@ type sourceMessage struct {
 	size  int64 // as the server tells it; some only estimate it
 	date  time.Time
 	flags mail.Flags
+	id    string // of messageID
 }
 
-// open opens a mailbox, and lists its messages in order.
-func (s *Source) open(name string) (list []sourceMessage, err error) {
+// messageID returns the field Message-ID of a header; empty if it has none, or is malformed.
+func messageID(header []byte) string {
+	m, err := netmail.ReadMessage(bytes.NewReader(header))
+	if err != nil {
+		return ""
+	}
+	return m.Header.Get("Message-Id")
+}
+
+// open opens a mailbox, and lists its messages in order. count is how many the server says that it has.
+func (s *Source) open(name string) (list []sourceMessage, count int, err error) {
 	box, err := s.client.Select(name, &imap.SelectOptions{ReadOnly: true}).Wait()
 	if err != nil || box.NumMessages == 0 {
-		return nil, err
+		return nil, 0, err
 	}
 	fetch := s.client.Fetch(imap.UIDSet{{Start: 1}}, &imap.FetchOptions{UID: true, Flags: true,
-		InternalDate: true, RFC822Size: true})
+		InternalDate: true, RFC822Size: true, BodySection: []*imap.FetchItemBodySection{{Peek: true,
+			Specifier: imap.PartSpecifierHeader, HeaderFields: []string{"Message-ID"}}}})
 	for next := fetch.Next(); next != nil; next = fetch.Next() {
 		m, err := next.Collect()
 		if err != nil {
-			return nil, errors.Join(err, fetch.Close())
+			return nil, 0, errors.Join(err, fetch.Close())
+		}
+		var id string
+		for _, section := range m.BodySection {
+			id = messageID(section.Bytes)
 		}
 		var flags []string
 		for _, f := range m.Flags {
@@ -157,11 +174,12 @@ func (s *Source) open(name string) (list []sourceMessage, err error) {
 			}
 		}
 		if !m.InternalDate.IsZero() { // else it only tells of flags that another client has changed
-			list = append(list, sourceMessage{m.UID, m.RFC822Size, m.InternalDate, mail.FlagsOf(flags...)})
+			list = append(list, sourceMessage{m.UID, m.RFC822Size, m.InternalDate, mail.FlagsOf(flags...),
+				id})
 		}
 	}
 	slices.SortFunc(list, func(a, b sourceMessage) int { return cmp.Compare(a.uid, b.uid) })
-	return list, fetch.Close()
+	return list, int(box.NumMessages), fetch.Close()
 }
 
 // read returns the bytes of messages, each cut after most bytes. Those that were expunged are absent.

@@ -162,6 +162,9 @@ func (u *submission) Data(r io.Reader) error {
 
 // checkAuthors refuses a message unless its field From has only addresses of the user. A relay would sign it.
 func (u *submission) checkAuthors(ctx context.Context, message []byte) error {
+	if hasLoneCR(message) {
+		return refusal(550, 6, 0, "the message has a CR without an LF")
+	}
 	list := authors(message)
 	if len(list) == 0 || len(list) > recipientsMax {
 		return refusal(550, 6, 0, "the message needs one field From, with an address")
@@ -174,13 +177,15 @@ func (u *submission) checkAuthors(ctx context.Context, message []byte) error {
 	return nil
 }
 
-// authors returns the addresses in the field From; none unless there is exactly one such field. It accepts no
-// header in which another program might find a second one.
+// hasLoneCR reports whether a message has a CR without an LF (RFC 5321 §2.3.8). Another program might end a
+// line there, and find a second field From, or a second message.
+func hasLoneCR(message []byte) bool {
+	return bytes.Count(message, []byte("\r")) != bytes.Count(message, []byte("\r\n"))
+}
+
+// authors returns the addresses in the field From of a message without a lone CR; none unless there is
+// exactly one such field. It accepts no header in which another program might find a second one.
 func authors(message []byte) []*netmail.Address {
-	header, _, _ := bytes.Cut(message, []byte("\r\n\r\n"))
-	if n := bytes.Count(header, []byte("\r\n")); bytes.Count(header, []byte("\r")) != n {
-		return nil
-	}
 	m, err := netmail.ReadMessage(bytes.NewReader(message))
 	if err != nil || len(m.Header["From"]) != 1 {
 		return nil

@@ -8,11 +8,14 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/emersion/go-smtp"
 
 	"granary/core/fair"
+	"granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/sched"
 )
@@ -66,6 +69,30 @@ func TestRule6Logins(t *testing.T) {
 	}
 }
 
+// TestRule2AtOnce: guesses that come at once are limited, too. A guess counts even if it finds the queue
+// full, since a password that the store remembers would have passed.
+func TestRule2AtOnce(t *testing.T) {
+	for _, failure := range []error{mail.ErrPassword, errLoginsWait} {
+		synctest.Test(t, func(t *testing.T) {
+			var tried atomic.Int64
+			g, answer := newGuesses(sched.New(rt.NodeID{}, sched.Options{})), make(chan struct{})
+			for range 100 {
+				go g.try(t.Context(), "client", func() error {
+					tried.Add(1)
+					<-answer
+					return failure
+				})
+			}
+			synctest.Wait()
+			close(answer)
+			synctest.Wait()
+			if n := tried.Load(); n < failuresMax || n >= 2*failuresMax || len(g.turns) > 0 {
+				t.Errorf("%v: %d guesses were tried, and %d clients are kept", failure, n, len(g.turns))
+			}
+		})
+	}
+}
+
 // TestRule6Messages: a message for which no memory is left is put off, and all memory comes back.
 func TestRule6Messages(t *testing.T) {
 	env := sched.New(rt.NodeID{}, sched.Options{})
@@ -96,7 +123,7 @@ func FuzzAuthors(f *testing.F) {
 	f.Add("From: A <a@example.org>,\r\n b@example.org\r\nTo: c@example.org\r\n\r\nFrom: d@example.org\r\n")
 	f.Add("From : a@example.org\nFrom: b@example.org\n\n")
 	f.Fuzz(func(t *testing.T, message string) {
-		if len(authors([]byte(message))) == 0 {
+		if hasLoneCR([]byte(message)) || len(authors([]byte(message))) == 0 {
 			return
 		}
 		header, _, _ := strings.Cut(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(message), "\n\n")
