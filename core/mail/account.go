@@ -1,6 +1,7 @@
 package mail
 
 import (
+	"cmp"
 	"context"
 	"crypto/cipher"
 	"errors"
@@ -189,16 +190,36 @@ type NewMessage struct {
 // has added the last message.
 func (a *Account) Append(ctx context.Context, name string, list ...NewMessage) (info Info, uids []UID,
 	err error) {
+	var flags []string
+	for _, m := range list {
+		flags = append(flags, m.Flags.List()...)
+	}
 	info, err = a.resolve(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {
-		for _, m := range list {
-			if err := a.checkKeywords(id, m.Flags); err != nil {
-				return err
-			}
+		err := cmp.Or(a.checkKeywords(id, FlagsOf(flags...)), a.checkRoom(ctx, id, len(list)))
+		if err != nil {
+			return cmp.Or(confirm(ctx), err)
 		}
 		uids, err = a.append(ctx, id, list, confirm)
 		return err
 	})
 	return info, uids, err
+}
+
+// checkRoom returns ErrLimit if a mailbox would have too many messages with n more. It reads the mailbox only
+// if the greatest UID that the server knows does not rule that out.
+func (a *Account) checkRoom(ctx context.Context, id MailboxID, n int) error {
+	appender := a.appender(id)
+	a.lock.Lock()
+	top := appender.top
+	a.lock.Unlock()
+	if int(top)+n <= a.config.MailboxMax {
+		return nil
+	}
+	v, err := a.box(id).Sync(ctx)
+	if err == nil && len(v.Messages)+n > a.config.MailboxMax {
+		err = fmt.Errorf("%w: a mailbox has at most %d messages", ErrLimit, a.config.MailboxMax)
+	}
+	return err
 }
 
 // Copy is Append for messages of an open mailbox. It copies no bytes. Errors: also ErrNoMessage.
@@ -231,6 +252,9 @@ func (a *Account) copy(ctx context.Context, name string, list []Message) (info I
 		return info, nil, err
 	}
 	info, err = a.resolve(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {
+		if err := a.checkRoom(ctx, id, len(list)); err != nil {
+			return cmp.Or(confirm(ctx), err)
+		}
 		uids, err = a.appender(id).add(ctx, entriesOf(list), confirm)
 		return err
 	})

@@ -112,15 +112,19 @@ func (a *Account) readSummaries(ctx context.Context, blobs []BlobID, some []int,
 		if values[n] == nil {
 			continue
 		}
-		s := &Summary{blob: blobs[i]}
-		if err := a.openValue(ctx, "summary/"+s.blob.String(), values[n], s); err != nil {
+		s, place := &Summary{blob: blobs[i]}, "summary/"+blobs[i].String()
+		plain, err := a.open(ctx, place, values[n])
+		if err == nil {
+			err = decode(place, plain, s)
+		}
+		if err != nil {
 			return err
 		} else if s.Root == nil || len(s.Key) != keySize || !slices.IsSorted(s.Ends) ||
 			int64(len(s.Ends)) != (s.Size+chunkSize-1)/chunkSize {
 			return fmt.Errorf("the summary of %v is %w", s.blob, ErrDamaged)
 		}
 		list[i] = s
-		a.cache(s, 512+len(s.Header)+4*len(values[n]))
+		a.cache(s, 512+len(s.Header)+8*(len(plain)-len(s.Header))) // a part takes more room than its code
 	}
 	return nil
 }

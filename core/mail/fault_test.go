@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -265,5 +266,36 @@ func TestStaleReplica(t *testing.T) {
 		check(s.Net.Model().Rejoin(s.Machines[1].Name))
 		s.sleep(time.Minute)
 		s.want("the message", s.read(b, msg, 0, 9), "new")
+	})
+}
+
+// TestFullMailbox: copies cannot double a mailbox for ever. An expunge makes room, and mail still comes.
+func TestFullMailbox(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.MailConfig(s.Env, 0, s.Key)
+		c.MailboxMax = 4
+		store := s.RunMail(s.Env, c)
+		a := must(store.Login(s.ctx, world.MailAddress, world.MailPassword))
+		s.add(a, mail.Inbox, "a")
+		inbox := s.open(a, mail.Inbox)
+		double := func() error {
+			_, _, err := a.Copy(s.ctx, mail.Inbox, must(inbox.Sync(s.ctx)).Messages)
+			return err
+		}
+		check(errors.Join(double(), double()))
+		s.want("a copy too many", errors.Is(double(), mail.ErrLimit), true)
+		_, _, err := a.Append(s.ctx, mail.Inbox, mail.NewMessage{Bytes: []byte("b")})
+		s.want("a message too many", errors.Is(err, mail.ErrLimit), true)
+		check(s.deliver(store, "c"))
+		must(inbox.Expunge(s.ctx, uids(1, 3)))
+		check(double())
+		s.want("INBOX", s.show(a, mail.Inbox), "4 a, 5 c, 6 a, 7 c")
+
+		var many []mail.NewMessage
+		for i := range 65 {
+			many = append(many, mail.NewMessage{Bytes: []byte("d"), Flags: mail.FlagsOf(fmt.Sprint("k", i))})
+		}
+		_, _, err = s.login(1).Append(s.ctx, "Sent", many...)
+		s.want("a keyword too many", errors.Is(err, mail.ErrLimit), true)
 	})
 }

@@ -132,6 +132,11 @@ func (a *Account) openValue(ctx context.Context, place string, sealed []byte, v 
 	if err != nil {
 		return err
 	}
+	return decode(place, plain, v)
+}
+
+// decode decodes what open has returned. Errors: ErrDamaged.
+func decode(place string, plain []byte, v any) error {
 	if err := codec.Unmarshal(plain, v); err != nil {
 		return fmt.Errorf("%s is %w: %w", place, ErrDamaged, err)
 	}

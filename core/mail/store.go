@@ -38,6 +38,7 @@ type Config struct {
 	// Bucket is the bucket of the only user, for a key that may not read the directory. Empty: all users.
 	Bucket      string
 	MessageMax  int64         // bytes; 0: 50 MiB
+	MailboxMax  int           // messages up to which a user may append and copy; 0: 2,000,000
 	KeepDeleted time.Duration // how long expunged messages can be restored; 0: 7 days; at least an hour
 }
 
@@ -60,7 +61,7 @@ type server struct {
 
 // New returns a Store. It reads nothing yet.
 func New(env rt.Env, c Config) *Store {
-	c.MessageMax = cmp.Or(c.MessageMax, 50<<20)
+	c.MessageMax, c.MailboxMax = cmp.Or(c.MessageMax, 50<<20), cmp.Or(c.MailboxMax, 2_000_000)
 	c.KeepDeleted = max(cmp.Or(c.KeepDeleted, 7*24*time.Hour), skewMax)
 	return &Store{&server{env: env, config: c, tasks: rt.NewGroup(env, env.Background()),
 		coders: env.NewPool(), lock: env.NewLock(), addresses: map[string]cachedAddress{},
