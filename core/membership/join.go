@@ -236,8 +236,8 @@ func (c *Cluster) JoinWith(ctx context.Context, t Token, role layout.Role) error
 		Proof: ed25519.Sign(key, joinProof(keyOf(t.Secret), self))}
 	resp, err := c.callJoin(ctx, t, req)
 	if errors.Is(err, rpc.ErrIdentity) {
-		return fmt.Errorf("join through %s: %w; the token was used, has expired or is of another cluster:"+
-			" ask a member for a new one", t.Addr, err)
+		return fmt.Errorf("the token was used, has expired or is of another cluster (join through %s: %w)",
+			t.Addr, err)
 	}
 	if err != nil {
 		return fmt.Errorf("join through %s: %w", t.Addr, err)

@@ -106,7 +106,7 @@ func TestRefusedTokens(t *testing.T) {
 	for name, token := range map[string]Token{"used": used, "expired": expired, "wrong node": wrongNode,
 		"wrong secret": wrongSecret} {
 		err := w.on(third, joinWith(token, third))
-		if !errors.Is(err, rpc.ErrIdentity) || !strings.Contains(err.Error(), "ask a member for a new one") {
+		if !errors.Is(err, rpc.ErrIdentity) || !strings.Contains(err.Error(), "the token was used") {
 			t.Errorf("%s: %v", name, err)
 		}
 		if strings.Contains(err.Error(), token.String()) {

@@ -34,7 +34,7 @@ var (
 	ErrBadToken     = errors.New("malformed join token")
 	ErrManyTokens   = errors.New("too many join tokens are outstanding")
 	ErrTokenRefused = rpc.RegisterError("cluster.token_refused",
-		errors.New("join token refused: it was used already, or has expired; ask a member for another"))
+		errors.New("join token refused: it was used already, or has expired"))
 )
 
 // String returns the token as one word, for a command line.

@@ -98,7 +98,8 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 	resp, err := c.http.Do(req)
 	if err != nil {
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
-			return fmt.Errorf("%w %s: start one with granary server", errNoServer, c.where)
+			return fmt.Errorf("%w %s: start one with granary server, or its service with sudo systemctl "+
+				"start granary", errNoServer, c.where)
 		}
 		if errors.Is(err, os.ErrPermission) {
 			return fmt.Errorf("the server %s belongs to another user: run this command as root, by sudo",

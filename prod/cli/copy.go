@@ -39,7 +39,7 @@ func (c bucketCopyToCmd) Run(a *app) error {
 	if c.Key == "" {
 		return usageError{errors.New("name an access key of the other store by --key")}
 	}
-	secret, err := a.readLine("secret")
+	secret, err := a.readWord("secret")
 	if err != nil {
 		return err
 	}

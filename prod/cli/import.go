@@ -103,7 +103,7 @@ func (c importCmd) moves(a *app, to *s3client.Bucket) ([]importer.Move, error) {
 	if c.Key == "" {
 		return nil, usageError{errors.New("name an access key of the other store by --key")}
 	}
-	secret, err := a.readLine("secret")
+	secret, err := a.readWord("secret")
 	if err != nil {
 		return nil, err
 	}

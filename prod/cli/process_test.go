@@ -19,6 +19,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"granary/core/membership"
 )
 
 // asProgram makes the test binary be the program.
@@ -300,7 +302,7 @@ func TestThreeCommands(t *testing.T) {
 	if len(tokens) != 2 || tokens[0] == tokens[1] {
 		t.Fatalf("init printed tokens %q, want two", tokens)
 	}
-	first.await("2 more nodes needed")
+	first.await("(?s)Warning: other machines cannot join.*granary join.*2 more nodes needed")
 	first.beginsWith("survives the loss of: nothing yet; with 2 more machines")
 	if code, text := run(t, dir, "key", "create", "early", "--data", "a").exit(); code != ExitFailed ||
 		!strings.Contains(text, "2 more nodes needed") {
@@ -311,11 +313,20 @@ func TestThreeCommands(t *testing.T) {
 		freePort(t))
 	second.await("! nodes \\S+ and \\S+ share the name") // that of this machine
 	second.beginsWith("survives the loss of: nothing yet; with another machine")
-	used := run(t, dir, "join", tokens[0], "--zone", "lyon", "--data", "x", "--s3-listen", "127.0.0.1:0",
-		"--peers-listen",
-		"127.0.0.1:0")
-	if code, text := used.exit(); code != ExitFailed || !strings.Contains(text, "a join token works once") {
-		t.Errorf("a used token: exit %d: %s", code, text)
+	far, err := membership.ParseToken(tokens[1])
+	if far.Addr = "192.0.2.1:3901"; err != nil {
+		t.Fatal(err)
+	}
+	for _, mistake := range []struct{ token, zone, want string }{
+		{tokens[0], "lyon", "(?s)the token was used.*a join token works once.*which is this machine"},
+		{far.String(), "lyon", "the members could not reach this node"},
+		{tokens[1], "ZONE", "in place of ZONE"},
+	} {
+		code, text := run(t, dir, "join", mistake.token, "--zone", mistake.zone, "--data", "x",
+			"--s3-listen", "127.0.0.1:0", "--peers-listen", "127.0.0.1:0").exit()
+		if code == 0 || !regexp.MustCompile(mistake.want).MatchString(text) {
+			t.Errorf("exit %d: %s; want %q", code, text, mistake.want)
+		}
 	}
 	third := run(t, dir, "join", tokens[1], "--zone", "nice", "--data", "c", "--s3-listen", "127.0.0.1:0",
 		"--advertise",

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -23,7 +22,7 @@ import (
 // secretMax bounds a line of standard input that holds a secret, in bytes.
 const secretMax = 4 << 10
 
-// readLine reads a line of standard input.
+// readLine reads a line of standard input, and no more. Spaces stay: a password may begin with one.
 func (a *app) readLine(what string) (string, error) {
 	var line string
 	var err error
@@ -34,15 +33,25 @@ func (a *app) readLine(what string) (string, error) {
 		fmt.Fprintln(a.Err)
 		line = string(typed)
 	} else {
-		line, err = bufio.NewReader(io.LimitReader(a.In, secretMax)).ReadString('\n')
+		for next := []byte{0}; err == nil && next[0] != '\n' && len(line) < secretMax; {
+			if _, err = io.ReadFull(a.In, next); err == nil {
+				line += string(next)
+			}
+		}
 	}
-	if line = strings.TrimSpace(line); line == "" {
+	if line = strings.TrimRight(line, "\r\n"); strings.TrimSpace(line) == "" {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = errors.New("it is empty")
 		}
 		return "", usageError{fmt.Errorf("read the %s from standard input: %w", what, err)}
 	}
 	return line, nil
+}
+
+// readWord is readLine for what has no spaces around it.
+func (a *app) readWord(what string) (string, error) {
+	line, err := a.readLine(what)
+	return strings.TrimSpace(line), err
 }
 
 func bucketPath(name string) string { return "/v1/buckets/" + url.PathEscape(name) }
@@ -359,7 +368,7 @@ type keyImportCmd struct {
 
 // Run imports an access key.
 func (c keyImportCmd) Run(a *app) error {
-	secret, err := a.readLine("secret")
+	secret, err := a.readWord("secret")
 	if err != nil {
 		return err
 	}
@@ -455,6 +464,7 @@ func (inviteCmd) Run(a *app) error {
 		return err
 	}
 	return a.print(t, func() {
+		a.onlyHere(t.Address)
 		a.printf("It works once, until %s; the new machine must reach %s. There run:\n\n  granary join "+
 			"%s --zone ZONE\n",
 			t.Expires.Format("15:04 MST"), t.Address, t.Token)

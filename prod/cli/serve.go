@@ -238,9 +238,9 @@ func (a *app) invite(server *client, s admin.Status, missing int) error {
 	if missing < 1 || a.JSON {
 		return nil
 	}
-	a.printf("\n%s needed. Run one of these on each. Each token works once, within an "+
-		"hour:\n\n",
-		plural(missing, "more machine"))
+	a.onlyHere(s.Node.PeersAddress)
+	a.printf("\n%s needed. Run one of these on each, with the name of its site.\nEach token works once, "+
+		"within an hour:\n\n", plural(missing, "more machine"))
 	for range missing {
 		var t admin.JoinToken
 		if err := server.call(a.ctx, "POST", "/v1/nodes", nil, &t); err != nil {
@@ -248,15 +248,20 @@ func (a *app) invite(server *client, s admin.Status, missing int) error {
 		}
 		a.printf("  granary join %s --zone ZONE\n", t.Token)
 	}
-	a.printf("\nMore tokens: granary node invite. They connect to %s", s.Node.PeersAddress)
-	if config.IsLoopback(s.Node.PeersAddress) {
-		a.printf(",\nwhich only programs on this machine can reach. To let in other machines: stop "+
-			"this node, write\nadvertise = \"HOST:%s\" with this machine's name under [peers] in its "+
-			"granary.toml, start it with\ngranary server, and issue new tokens with granary node invite",
-			config.PeersPort)
-	}
-	a.printf(".\n")
+	a.printf("\nMore tokens: granary node invite. They connect to %s.\n", s.Node.PeersAddress)
 	return nil
+}
+
+// setAdvertise is how a node gets an address that other machines reach.
+const setAdvertise = `write advertise = "HOST", with the machine's name or address, under [peers] in the ` +
+	"configuration\n(granary.toml in /etc/granary, or in the data folder), and restart the node"
+
+// onlyHere warns before join tokens that name an address of loopback.
+func (a *app) onlyHere(address string) {
+	if config.IsLoopback(address) {
+		a.printf("\nWarning: other machines cannot join, since this node's address is %s. To let them in,\n"+
+			"%s.\nThen issue new tokens by granary node invite.\n", address, setAdvertise)
+	}
 }
 
 type joinCmd struct {
@@ -270,7 +275,7 @@ func (c joinCmd) Run(a *app) error {
 	word := c.Token
 	if word == "" || word == "-" {
 		if word = a.getenv("GRANARY_JOIN_TOKEN"); word == "" {
-			line, err := a.readLine("join token")
+			line, err := a.readWord("join token")
 			if err != nil {
 				return err
 			}
@@ -282,8 +287,21 @@ func (c joinCmd) Run(a *app) error {
 		return usageError{err}
 	}
 	return a.member(c.settings, &token, func(server *client, o admin.Offer) (s admin.Status, err error) {
+		if err = server.call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
+			return s, err
+		}
+		own, local := s.Node.PeersAddress, config.IsLoopback(token.Addr)
+		if s.Cluster == nil && config.IsLoopback(own) && !local {
+			return s, fmt.Errorf("the members could not reach this node, whose address is %s:\n%s.\nThen "+
+				"join again; the token was not used", own, setAdvertise)
+		}
 		o.Gateway = c.Gateway
-		if err = server.call(a.ctx, "POST", "/v1/join", admin.Join{Token: word, Offer: o}, &s); err != nil {
+		err = server.call(a.ctx, "POST", "/v1/join", admin.Join{Token: word, Offer: o}, &s)
+		if err != nil && local && s.Cluster == nil {
+			err = fmt.Errorf("%w\nThe token names %s, which is this machine. If another one has issued it, "+
+				"go there,\n%s", err, token.Addr, setAdvertise)
+		}
+		if err != nil {
 			return s, err
 		}
 		return a.greet(server, s, "Joined the cluster through %s; it has %s now.\n", token.Addr,
@@ -298,6 +316,9 @@ func (a *app) member(s settings, token *membership.Token,
 	loaded, err := a.load(s)
 	if err != nil {
 		return err
+	}
+	if s.Zone != nil && *s.Zone == "ZONE" {
+		return usageError{errors.New("--zone ZONE: write the name of this machine's site in place of ZONE")}
 	}
 	server := socketClient(loaded.Config.Data.Folder)
 	var now admin.Status

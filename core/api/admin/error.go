@@ -44,7 +44,7 @@ var kinds = []struct {
 	{membership.ErrNoCluster, http.StatusConflict, "no_cluster",
 		"found one with granary init, or join one with granary join"},
 	{membership.ErrInCluster, http.StatusConflict, "in_cluster",
-		"start it with granary server; for another cluster use an empty data folder"},
+		"its service or granary server starts it; for another cluster use an empty data folder"},
 	{membership.ErrMixed, http.StatusConflict, "mixed_versions", "see granary status"},
 	{membership.ErrOldProgram, http.StatusConflict, "old_version", ""},
 	{membership.ErrUnfinished, http.StatusConflict, "upgrade_unfinished",

@@ -117,6 +117,7 @@ function integrity({ integrity: i, survival }) {
     ...short,
     i.text,
     (i.last ? "verified " : "verified: ") + i.verified.replace(/^never.*/, "never"),
+    found("degraded") && !i.degraded_partitions && !running && "verify again to see whether that is over",
     running && `a verification is running, and has read ${count(running.objects, "object")}`,
   ];
 }
