@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -14,9 +15,11 @@ import (
 	"testing"
 
 	"granary/core/block"
+	"granary/core/rpc"
 	"granary/core/rt"
 	"granary/prod/diskfs"
 	"granary/prod/sched"
+	"granary/prod/tcp"
 	"granary/prod/wal"
 )
 
@@ -42,12 +45,12 @@ func BenchmarkFloor(b *testing.B) {
 	cpuOf(b, "1MiB/MD5", func() error { md5.Sum(large); return nil })
 	cpuOf(b, "1MiB/SHA256", func() error { sha256.Sum256(large); return nil })
 	cpuOf(b, "1MiB/BLAKE3", func() error { block.HashOf(large); return nil })
-	cpuOf(b, "1MiB/HTTP", transfer(b, httptest.NewServer, large))
-	cpuOf(b, "1MiB/TLS", transfer(b, httptest.NewTLSServer, large))
+	cpuOf(b, "1MiB/HTTP", transfer(b, large))
+	cpuOf(b, "1MiB/TLS", exchange(b, large))
 	cpuOf(b, "1MiB/write", func() error { files++; return disk.Write(b.Context(), name(files), large) })
 	cpuOf(b, "1MiB/read", func() error { _, err := disk.Read(b.Context(), name(1), large[:0]); return err })
-	cpuOf(b, "4KiB/HTTP", transfer(b, httptest.NewServer, small))
-	cpuOf(b, "4KiB/TLS", transfer(b, httptest.NewTLSServer, small))
+	cpuOf(b, "4KiB/HTTP", transfer(b, small))
+	cpuOf(b, "4KiB/TLS", exchange(b, small))
 	cpuOf(b, "4KiB/sync", func() error {
 		return log.Append(func(record []byte) []byte { return append(record, small...) })
 	})
@@ -73,8 +76,8 @@ func cpuOf(b *testing.B, name string, f func() error) {
 
 // transfer returns a function that fetches data from a server of the standard library, which does nothing
 // else.
-func transfer(b *testing.B, serve func(http.Handler) *httptest.Server, data []byte) func() error {
-	s := serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(data) }))
+func transfer(b *testing.B, data []byte) func() error {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(data) }))
 	b.Cleanup(s.Close)
 	var got bytes.Buffer
 	return func() error {
@@ -86,5 +89,37 @@ func transfer(b *testing.B, serve func(http.Handler) *httptest.Server, data []by
 		got.Reset()
 		_, err = io.Copy(&got, resp.Body)
 		return err
+	}
+}
+
+// exchange returns a function that sends data over the transport of nodes, and gets one byte back.
+func exchange(b *testing.B, data []byte) func() error {
+	listen := func(seed byte) *tcp.Transport {
+		t, err := tcp.Listen(tcp.Config{Identity: rpc.Identity{Seed: [32]byte{seed}}, Listen: "127.0.0.1:0"})
+		if err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(func() { t.Close() })
+		t.Admit(func(rt.NodeID) bool { return true })
+		return t
+	}
+	near, far := listen(1), listen(2)
+	go func() {
+		c, err := far.Accept(b.Context())
+		for got := make([]byte, len(data)); err == nil; {
+			if _, err = io.ReadFull(c, got); err == nil {
+				_, err = c.Write(got[:1])
+			}
+		}
+	}()
+	c, err := near.Dial(b.Context(), rpc.Target{Addr: far.Addr(), Peer: far.Self(), Class: rpc.Bulk})
+	if err != nil {
+		b.Fatal(err)
+	}
+	answer := []byte{0}
+	return func() error {
+		_, sent := c.Write(data)
+		_, err := io.ReadFull(c, answer)
+		return errors.Join(sent, err)
 	}
 }
