@@ -24,12 +24,11 @@ type Options struct {
 
 // Sums are the totals of a run.
 type Sums struct {
-	Kills   int
-	Points  map[string]int // kills by point, without its pass, or "SIGKILL"
-	Took    time.Duration  // the time for the kills and the checks
-	Refused int64          // operations that failed through a node that was up
-	Ready   time.Duration  // the longest start
-	Stall   time.Duration  // the longest time without a read, or without a write, through any node
+	Kills  int
+	Points map[string]int // kills by point, without its pass, or "SIGKILL"
+	Took   time.Duration  // the time for the kills and the checks
+	Ready  time.Duration  // the longest start
+	Stall  time.Duration  // the longest time without a read, or without a write, through any node
 }
 
 // roundKills is the number of kills for one cluster. Then the cluster is judged and replaced, which bounds
@@ -47,7 +46,8 @@ const (
 // Run kills nodes of clusters of three, each at a random moment or at a random Point. It judges every cluster
 // at its end.
 //
-// Errors: lost or damaged data, and nodes that did not come back. The folder of that cluster is kept.
+// Errors: lost or damaged data, nodes that did not come back, and operations that failed through a node that
+// was up. The folder of that cluster is kept.
 func Run(ctx context.Context, o Options) (Sums, error) {
 	sums := Sums{Points: map[string]int{}}
 	began := time.Now()
@@ -92,12 +92,14 @@ func (o Options) round(ctx context.Context, c *cluster.Cluster, r *rand.Rand, su
 		sums.Ready, sums.Stall = max(sums.Ready, d.Ready), max(sums.Stall, d.Reads, d.Writes)
 	}
 	stop()
-	refused, _ := l.Refused()
-	sums.Refused += refused
 	if err := l.Verify(ctx); err != nil {
 		return err
 	}
 	o.Note("judged: %s", l.Summary())
+	if n, first := l.Refused(); n > 0 {
+		return fmt.Errorf("nothing is lost, but %d operations through live nodes failed, the first %w", n,
+			first)
+	}
 	return c.Stop(ctx)
 }
 

@@ -16,8 +16,11 @@ const (
 	// StoredMax is how far ahead of Clock.Limit a stamp in a row may be. It is more than people set clocks
 	// wrong by, and little enough to wait for.
 	StoredMax = 32 * 24 * time.Hour
-	// CeilingStep is how far the durable ceiling moves at a time.
+	// CeilingStep is how far ahead of the wall clock a new durable ceiling is.
 	CeilingStep = 10 * time.Second
+	// leastStep is how far it is above the next stamp at least. A restart goes on at the ceiling, and all
+	// nodes follow. With a whole step above that, quick restarts would carry the clocks beyond SkewMax.
+	leastStep = 100 * time.Millisecond
 	// RenewEvery is how often a node should call Clock.Renew, so that Now need not wait for the store.
 	RenewEvery = CeilingStep / 4
 )
@@ -60,7 +63,7 @@ func New(env rt.Env, stored Stamp, persist Ceiling) *Clock {
 
 // Now issues a stamp above all that this clock issued or merged before, and not below the wall clock. It
 // waits for the store only if the ceiling is reached: in the first call after a start, after a jump of the
-// wall clock, or if Renew falls behind.
+// wall clock, while another node's is more than a step ahead, or if Renew falls behind.
 //
 // Errors: those of the Ceiling and of ctx; ErrExhausted. No stamp is issued then.
 func (c *Clock) Now(ctx context.Context) (Stamp, error) {
@@ -119,10 +122,10 @@ func (c *Clock) issue() (next Stamp, ok bool, err error) {
 // Errors: those of the Ceiling and of ctx.
 func (c *Clock) Renew(ctx context.Context) error {
 	next := max(c.Last()+1, c.Wall())
-	return c.raise(ctx, next, next.Add(CeilingStep/2))
+	return c.raise(ctx, next, max(c.Wall().Add(CeilingStep/2), next.Add(leastStep/2)))
 }
 
-// raise makes a ceiling one step above next durable, unless the ceiling is at least enough already.
+// raise makes a new ceiling above next durable, unless the ceiling is at least enough already.
 func (c *Clock) raise(ctx context.Context, next, enough Stamp) error {
 	if err := c.renew.Lock(ctx); err != nil {
 		return err
@@ -131,7 +134,7 @@ func (c *Clock) raise(ctx context.Context, next, enough Stamp) error {
 	if c.Ceiling() >= min(enough, StampMax) {
 		return nil
 	}
-	ceiling := min(next.Add(CeilingStep), StampMax)
+	ceiling := min(max(c.Wall().Add(CeilingStep), next.Add(leastStep), enough), StampMax)
 	if err := c.persist(ctx, ceiling); err != nil {
 		return fmt.Errorf("hlc: store ceiling %v: %w", ceiling, err)
 	}

@@ -310,3 +310,29 @@ func TestCorrect(t *testing.T) {
 		}
 	})
 }
+
+// TestRestartsDoNotAddUp: nodes that hear each other restart in turn, five a second. Their stamps stay within
+// about a step of the wall clock. Beyond SkewMax, replicas would refuse them.
+func TestRestartsDoNotAddUp(t *testing.T) {
+	inSim(t, 1, func(env *sched.Env) {
+		var disks [3]store
+		var clocks [3]*hlc.Clock
+		for i := range clocks {
+			disks[i].t, clocks[i] = t, hlc.New(env, 0, disks[i].persist)
+		}
+		for restart := range 100 {
+			i := restart % len(clocks)
+			clocks[i] = hlc.New(env, disks[i].ceiling, disks[i].persist)
+			stamp, err := clocks[i].Now(env.Background())
+			for _, c := range clocks {
+				c.Hear(stamp)
+				err = errors.Join(err, c.Renew(env.Background()))
+			}
+			if lead := stamp.Sub(hlc.At(env.Wall())); err != nil || lead > hlc.CeilingStep+time.Second {
+				t.Errorf("restart %d: a stamp is %v ahead; %v", restart, lead, err)
+				return
+			}
+			_ = env.Sleep(env.Background(), 200*time.Millisecond)
+		}
+	})
+}

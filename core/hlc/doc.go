@@ -8,8 +8,9 @@
 // The rules (numbers in brackets are items of the protocol page of the design):
 //
 //  1. A Clock never issues a stamp twice, nor one below an earlier one, whatever the wall clock does. That
-//     holds across restarts too, since stamps stay below a durable ceiling (18). The ceiling moves in steps
-//     of CeilingStep, so this costs one small write in ten seconds.
+//     holds across restarts too, since stamps stay below a durable ceiling (18). The ceiling is set
+//     CeilingStep ahead of the wall clock, so this costs one small write in five seconds. A restart puts
+//     stamps ahead by up to that step. Several restarts do not add up.
 //  2. Stamps merge from every message, and the next stamp is above them all (2). A message's stamp is ignored
 //     if it is more than SkewMax ahead of what this node's wall clock, or a majority, has reached. So a lying
 //     member moves no clock by more than SkewMax, step by step neither: see Clock.Hear.

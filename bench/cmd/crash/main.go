@@ -41,6 +41,9 @@ func run(ctx context.Context) error {
 	most := flag.Duration("most", 0, "approximate limit of the time for kills (none)")
 	only := flag.String("only", "", "run one part: kills, frozen, full, leaks (which takes 20 minutes)")
 	flag.Parse()
+	if !slices.Contains([]string{"", "kills", "frozen", "full", "leaks"}, *only) {
+		return fmt.Errorf("-only %s: want kills, frozen, full or leaks", *only)
+	}
 	path, err := filepath.Abs(*binary)
 	if err != nil {
 		return err
@@ -81,9 +84,8 @@ var pass = regexp.MustCompile(`, pass \d+`)
 
 // show prints the totals, and the number of kills at each point.
 func show(s crash.Sums) {
-	note("%d kills in %.0f s, %.1f a minute; longest start %.2f s, longest time without a success %.2f s;"+
-		" %d operations through live nodes failed", s.Kills, s.Took.Seconds(),
-		float64(s.Kills)/s.Took.Minutes(), s.Ready.Seconds(), s.Stall.Seconds(), s.Refused)
+	note("%d kills in %.0f s, %.1f a minute; longest start %.2f s, longest time without a success %.2f s",
+		s.Kills, s.Took.Seconds(), float64(s.Kills)/s.Took.Minutes(), s.Ready.Seconds(), s.Stall.Seconds())
 	where := map[string]int{}
 	for cause, n := range s.Points {
 		where[pass.ReplaceAllString(cause, "")] += n
