@@ -61,8 +61,23 @@ func (t tail) replay(before *View) *View {
 	}
 	v.expunge(expungedAt)
 	t.touch(&v)
-	v.count()
+	v.id, v.parent, v.changed = new(byte), nil, nil
+	if len(expungedAt) == 0 && len(v.Messages) == len(before.Messages) {
+		v.parent, v.changed = before.id, t.changed()
+	}
+	if v.changed == nil || !v.recount(before) {
+		v.count()
+	}
 	return &v
+}
+
+// changed returns the UIDs whose flags or MODSEQ the rows may change.
+func (t tail) changed() UIDSet {
+	var list []Range
+	for _, r := range t {
+		list = append(append(list, r.record.Changed...), r.record.Touched...)
+	}
+	return Union(list)
 }
 
 // addEntries gives a view its own list of messages, with those of the tail.

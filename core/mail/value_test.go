@@ -82,7 +82,8 @@ func FuzzCheckpoint(f *testing.F) {
 	})
 }
 
-// TestReplayInSteps: a replay that goes on from an earlier one ends as one from the checkpoint does.
+// TestReplayInSteps: a replay that goes on from an earlier one ends as one from the checkpoint does. It
+// knows what has changed.
 func TestReplayInSteps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var rows tail
@@ -106,10 +107,20 @@ func TestReplayInSteps(t *testing.T) {
 			}
 			rows = append(rows, r)
 		}
-		empty, n := &View{UIDNext: 1}, rapid.IntRange(0, len(rows)).Draw(t, "first step")
-		if diff := cmp.Diff(rows.replay(empty), rows[n:].replay(rows[:n].replay(empty)),
-			cmpopts.EquateEmpty(),
-			cmp.AllowUnexported(View{}, Message{})); diff != "" {
+		empty := &View{UIDNext: 1}
+		v := empty
+		for step := range slices.Chunk(rows, rapid.IntRange(1, len(rows)).Draw(t, "step")) {
+			before := v
+			v = step.replay(before)
+			changed, ok := v.ChangedSince(before)
+			if ok && !slices.EqualFunc(before.Messages, v.Messages, func(a, b Message) bool {
+				return a == b || a.UID == b.UID && changed.Has(a.UID)
+			}) {
+				t.Fatalf("more than %v has changed: %v, then %v", changed, before.Messages, v.Messages)
+			}
+		}
+		if diff := cmp.Diff(rows.replay(empty), v, cmp.AllowUnexported(View{}, Message{}),
+			cmpopts.EquateEmpty(), cmpopts.IgnoreFields(View{}, "id", "parent", "changed")); diff != "" {
 			t.Fatal(diff)
 		}
 	})

@@ -71,6 +71,17 @@ type View struct {
 	expunged    []Message // by UID; ModSeq says when. They can be restored
 	forgotten   uint64    // a client below this ModSeq may lack an expunge that is not listed any more
 	conditional uint64    // the stamp of the last conditional change
+
+	// id tells views apart. One that differs from the view parent only in some messages has their UIDs in
+	// changed.
+	id, parent *byte
+	changed    UIDSet
+}
+
+// ChangedSince returns UIDs that include all whose flags or ModSeq differ in an older view. It saves a pass
+// over both views. ok is false if it does not know them, or if messages have come or gone.
+func (v *View) ChangedSince(old *View) (uids UIDSet, ok bool) {
+	return v.changed, old != nil && v.parent != nil && v.parent == old.id
 }
 
 // Find returns the index of the first message whose UID is at least uid, and whether it is uid.
@@ -97,6 +108,28 @@ func (v *View) keeps(m Message, since uint64) bool {
 	}
 	i, ok := find(v.expunged, m.UID)
 	return ok && v.expunged[i].Blob == m.Blob && v.expunged[i].ModSeq > since
+}
+
+// recount is count for a view with the messages of another. It reads only those that have changed, and
+// returns false if one has other keywords.
+func (v *View) recount(before *View) bool {
+	var from, to Flags
+	unseen := 0 // what one change from these flags to those adds
+	for _, r := range v.changed {
+		for i, _ := v.Find(r.First); i < len(v.Messages) && v.Messages[i].UID <= r.Last; i++ {
+			if old, now := before.Messages[i].Flags, v.Messages[i].Flags; old != from || now != to {
+				if from, to, unseen = old, now, 0; !slices.Equal(from.keywords(), to.keywords()) {
+					return false
+				} else if from.Has(Seen) && !to.Has(Seen) {
+					unseen = 1
+				} else if to.Has(Seen) && !from.Has(Seen) {
+					unseen = -1
+				}
+			}
+			v.Unseen += unseen
+		}
+	}
+	return true
 }
 
 // count sets Keywords, Bytes and Unseen.

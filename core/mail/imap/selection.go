@@ -105,6 +105,9 @@ type change struct {
 // compare returns the difference to a view. With keepNumbers, expunged messages stay. Cost: one pass over the
 // messages; they are copied only if the client must see others than the view has.
 func (b *selection) compare(v *mail.View, keepNumbers bool) (d difference) {
+	if uids, ok := v.ChangedSince(b.view); ok && !b.withheld && len(b.messages) == len(v.Messages) {
+		return b.compareFlags(v, uids)
+	}
 	var own []mail.Message // nil while the result is a prefix of v.Messages
 	next, copied := 0, 0   // v.Messages[copied:next] belong to the result, and are not in own yet
 	fork := func() {
@@ -138,6 +141,19 @@ func (b *selection) compare(v *mail.View, keepNumbers bool) (d difference) {
 	hideBelow(b.uidNext)
 	if d.messages, d.added = v.Messages, next < len(v.Messages); own != nil {
 		d.messages = append(own, v.Messages[copied:]...)
+	}
+	return d
+}
+
+// compareFlags is compare for a view with the same messages, of which only some may have changed.
+func (b *selection) compareFlags(v *mail.View, uids mail.UIDSet) difference {
+	d := difference{messages: v.Messages}
+	for _, r := range uids {
+		for i, _ := v.Find(r.First); i < len(v.Messages) && v.Messages[i].UID <= r.Last; i++ {
+			if old, m := &b.messages[i], &v.Messages[i]; m.ModSeq != old.ModSeq || m.Flags != old.Flags {
+				d.changed = append(d.changed, change{i, old.Flags})
+			}
+		}
 	}
 	return d
 }
