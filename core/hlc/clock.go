@@ -63,7 +63,7 @@ func New(env rt.Env, stored Stamp, persist Ceiling) *Clock {
 
 // Now issues a stamp above all that this clock issued or merged before, and not below the wall clock. It
 // waits for the store only if the ceiling is reached: in the first call after a start, after a jump of the
-// wall clock, while another node's is more than a step ahead, or if Renew falls behind.
+// wall clock, or if Renew falls behind. While another node's clock is over a step ahead, it waits more often.
 //
 // Errors: those of the Ceiling and of ctx; ErrExhausted. No stamp is issued then.
 func (c *Clock) Now(ctx context.Context) (Stamp, error) {
