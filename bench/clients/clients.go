@@ -53,8 +53,7 @@ var vaults = []vault{
 var mailClients = []mailClient{
 	{"mbsync", "mail", "`SSLType STARTTLS`, `Sync All`, `Expunge Both`, `CopyArrivalDate yes`",
 		[]string{"seed", "look", "change", "meddle", "resync", "failover", "pull", "state"}},
-	{"offlineimap3", "mail",
-		"`starttls = yes`, `ssl_version = tls1_2`, `maxconnections = 3`, `idlefolders`", daily},
+	{"offlineimap3", "mail", "no TLS, `maxconnections = 3`, `idlefolders`", daily},
 	{"mutt", "mail", "`imap_idle`, `imap_qresync`, `imap_deflate`, `header_cache`", daily},
 	{"aerc", "mail", "`source = imap://`", daily},
 	{"curl", "mail", "`--ssl-reqd`",

@@ -1,6 +1,6 @@
 # OfflineIMAP 3. It uses three connections, which reach different nodes.
 #
-# With TLS 1.3 it sometimes waits forever after STARTTLS, also at Dovecot. So it gets TLS 1.2.
+# Its start of TLS on an open connection sometimes hangs, also at Dovecot. So it runs without TLS, on loopback.
 version() { offlineimap --version 2>/dev/null; }
 
 # configure takes more settings of the account, and of the server.
@@ -24,9 +24,7 @@ configure() {
 		remoteuser = $ADDRESS
 		remotepass = $PASSWORD
 		ssl = no
-		starttls = yes
-		ssl_version = tls1_2
-		sslcacertfile = $SSL_CERT_FILE
+		starttls = no
 		maxconnections = 3
 		${2:-}
 	EOF
