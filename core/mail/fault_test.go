@@ -14,6 +14,7 @@ import (
 	"granary/core/api/k2v/client"
 	"granary/core/mail"
 	"granary/core/rt"
+	"granary/netsim"
 	"granary/sim/world"
 )
 
@@ -297,5 +298,17 @@ func TestFullMailbox(t *testing.T) {
 		}
 		_, _, err = s.login(1).Append(s.ctx, "Sent", many...)
 		s.want("a keyword too many", errors.Is(err, mail.ErrLimit), true)
+	})
+}
+
+// TestSlowThirdSite: a Sync that finds nothing new waits for a quorum only.
+func TestSlowThirdSite(t *testing.T) {
+	play(t, func(s *scene) {
+		inbox := s.open(s.login(0), mail.Inbox)
+		check(s.Net.Model().Degrade(s.Machines[2].Name, s.Machines[0].Name, netsim.Extra{Delay: roundTrip}))
+		s.sleep(time.Second)
+		began := s.Env.Now()
+		must(inbox.Sync(s.ctx))
+		s.want("time", (s.Env.Now() - began).Round(roundTrip/10), roundTrip)
 	})
 }

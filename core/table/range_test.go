@@ -156,7 +156,7 @@ func TestRanges(t *testing.T) {
 }
 
 // TestNearestRange: a read of the nearest replica takes no round trip, and sees only that replica. Other
-// ranges of the call still see a quorum. If that replica refuses, the next one answers.
+// ranges of the call still see a quorum. If that replica is silent or refuses, the next one answers.
 func TestNearestRange(t *testing.T) {
 	c := newTestCluster(t, 1, false)
 	c.warm()
@@ -184,8 +184,11 @@ func TestNearestRange(t *testing.T) {
 	nearest := RangeRequest{PK: markPK, Nearest: true}
 	read("[here]", 0, nearest)
 	read("[here][here there]", 1, nearest, RangeRequest{PK: markPK})
+	nearest.Start = []byte("t")
 	c.guards(n, migration.Guard{Newest: 9, ReadFence: 9, Synced: 9})
-	read("[there]", 1, RangeRequest{PK: markPK, Start: []byte("t"), Nearest: true})
+	read("[there]", 1, nearest)
+	c.cut(c.nodes[1].name)
+	read("[there]", 1, nearest)
 }
 
 // TestRangesLearn: if a replica of any set knows a newer layout, the ranges are read again with that. This

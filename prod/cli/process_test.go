@@ -317,14 +317,18 @@ func TestThreeCommands(t *testing.T) {
 	if far.Addr = "192.0.2.1:3901"; err != nil {
 		t.Fatal(err)
 	}
-	for _, mistake := range []struct{ token, zone, want string }{
-		{tokens[0], "lyon", "(?s)the token was used.*a join token works once.*which is this machine"},
-		{far.String(), "lyon", "the members could not reach this node"},
-		{tokens[1], "ZONE", "in place of ZONE"},
+	for _, mistake := range []struct {
+		token, zone string
+		code        int
+		want        string
+	}{
+		{tokens[0], "lyon", ExitFailed, "(?s)the token was used.*a join token works once.*is this machine"},
+		{far.String(), "lyon", ExitFailed, "the members could not reach this node"},
+		{tokens[1], "ZONE", ExitUsage, "in place of ZONE"},
 	} {
 		code, text := run(t, dir, "join", mistake.token, "--zone", mistake.zone, "--data", "x",
 			"--s3-listen", "127.0.0.1:0", "--peers-listen", "127.0.0.1:0").exit()
-		if code == 0 || !regexp.MustCompile(mistake.want).MatchString(text) {
+		if code != mistake.code || !regexp.MustCompile(mistake.want).MatchString(text) {
 			t.Errorf("exit %d: %s; want %q", code, text, mistake.want)
 		}
 	}
