@@ -216,7 +216,7 @@ func (a *Account) checkRoom(ctx context.Context, id MailboxID, n int) error {
 		return nil
 	}
 	v, err := a.box(id).Sync(ctx)
-	if err == nil && len(v.Messages)+n > a.config.MailboxMax {
+	if err == nil && v.Messages.Len()+n > a.config.MailboxMax {
 		err = fmt.Errorf("%w: a mailbox has at most %d messages", ErrLimit, a.config.MailboxMax)
 	}
 	return err

@@ -200,9 +200,9 @@ func TestLimits(t *testing.T) {
 		s.refused("without a login", s.deliver(s.Stores[2], "123"), mail.ErrQuota)
 		a := s.login(0)
 		inbox := s.open(a, mail.Inbox)
-		_, _, err := a.Copy(s.ctx, "Sent", inbox.View().Messages)
+		_, _, err := a.Copy(s.ctx, "Sent", inbox.View().Messages.Slice())
 		s.refused("copy", err, mail.ErrQuota)
-		second(a.Move(s.ctx, inbox, "Trash", inbox.View().Messages))
+		second(a.Move(s.ctx, inbox, "Trash", inbox.View().Messages.Slice()))
 		s.sleep(time.Minute)
 		s.refused("after a move", s.deliver(s.Stores[2], "123"), mail.ErrQuota)
 		must(s.open(a, "Trash").Expunge(s.ctx, uids(1, 1)))
@@ -230,7 +230,7 @@ func TestRestoreAndSweep(t *testing.T) {
 		s.add(a, mail.Inbox, "stays", "moves", "returns")
 		s.add(a, "Junk", "spam")
 		inbox := s.open(a, mail.Inbox)
-		list := inbox.View().Messages
+		list := inbox.View().Messages.Slice()
 		second(a.Move(s.ctx, inbox, "Archive", list[1:2]))
 		must(inbox.Store(s.ctx, uids(3, 3), mail.Add, mail.FlagsOf(mail.Deleted, mail.Seen)))
 		must(inbox.Expunge(s.ctx, uids(3, 3)))
@@ -262,7 +262,7 @@ func TestExchange(t *testing.T) {
 	play(t, func(s *scene) {
 		a, raw := s.login(0), s.bucket()
 		s.add(a, mail.Inbox, "yes", "no!")
-		list := s.open(a, mail.Inbox).View().Messages
+		list := s.open(a, mail.Inbox).View().Messages.Slice()
 		place := func(m mail.Message) (string, string) {
 			return "summary/" + m.Blob.String()[30:], m.Blob.String()
 		}

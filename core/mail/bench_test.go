@@ -8,11 +8,13 @@ import (
 // large returns a checkpoint of 100,000 messages.
 func large() *checkpoint {
 	v, random := &View{UIDNext: 100_001, HighestModSeq: 1 << 50}, rand.NewChaCha8([32]byte{})
+	var messages []Message
 	for uid := range UID(100_000) {
 		m := Message{UID: uid + 1, Size: 16 << 10, ModSeq: 1 << 49, Flags: Seen}
 		random.Read(m.Blob[6:])
-		v.Messages = append(v.Messages, m)
+		messages = append(messages, m)
 	}
+	v.Messages = ListOf(messages)
 	v.count()
 	return newCheckpoint(1, v, nil)
 }

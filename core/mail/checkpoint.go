@@ -70,11 +70,11 @@ func stateKey(box MailboxID, id uint64) string {
 
 func (c *checkpoint) encode() ([]byte, error) {
 	v := c.view
-	h := checkpointHeader{c.Folded, nil, len(v.Messages), len(v.expunged), v.UIDNext, v.HighestModSeq,
+	h := checkpointHeader{c.Folded, nil, v.Messages.Len(), v.expunged.Len(), v.UIDNext, v.HighestModSeq,
 		v.forgotten, v.conditional}
 	body, index := make([]byte, 0, 28*(h.Messages+h.Expunged)), map[Flags]int{}
 	var last Message
-	for _, m := range slices.Concat(v.Messages, v.expunged) {
+	for _, m := range v.stored() {
 		if _, ok := index[m.Flags]; !ok {
 			index[m.Flags], h.Flags = len(h.Flags), append(h.Flags, m.Flags)
 		}
@@ -119,8 +119,8 @@ func decodeCheckpoint(id uint64, data []byte) (*checkpoint, error) {
 			m.date + date(f[3])}
 		list[i] = m
 	}
-	v := &View{Messages: list[:h.Messages:h.Messages], UIDNext: h.UIDNext, HighestModSeq: h.Stamp,
-		expunged: list[h.Messages:], forgotten: h.Forgotten, conditional: h.Conditional}
+	v := &View{Messages: ListOf(list[:h.Messages]), UIDNext: h.UIDNext, HighestModSeq: h.Stamp,
+		expunged: ListOf(list[h.Messages:]), forgotten: h.Forgotten, conditional: h.Conditional}
 	v.count()
 	return newCheckpoint(id, v, h.Folded), nil
 }
@@ -157,12 +157,12 @@ func (s *server) expired(m Message) bool {
 // mutex, and the view is current.
 func (m *Mailbox) fold() *checkpoint {
 	v := *m.View()
-	v.expunged = slices.DeleteFunc(slices.Clone(v.expunged), func(gone Message) bool {
+	v.expunged = ListOf(slices.DeleteFunc(v.expunged.Slice(), func(gone Message) bool {
 		if m.expired(gone) {
 			v.forgotten = max(v.forgotten, gone.ModSeq)
 		}
 		return m.expired(gone)
-	})
+	}))
 	var list []foldedRow
 	for _, f := range m.base.Folded {
 		if r := m.rows[f.Key]; !m.pointer.Clean && (r == nil || r.Stamp != f.Stamp) {

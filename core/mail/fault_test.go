@@ -104,7 +104,7 @@ func TestLateChange(t *testing.T) {
 		resume()
 		stored()
 		var changed []mail.Flags
-		for _, m := range s.open(s.login(2), mail.Inbox).View().Messages {
+		for _, m := range s.open(s.login(2), mail.Inbox).View().Messages.Slice() {
 			if m.ModSeq > told {
 				changed = append(changed, m.Flags)
 			}
@@ -207,7 +207,7 @@ func TestSuspendedSweep(t *testing.T) {
 		setWall(8 * 24 * time.Hour)
 		meanwhile = func() {
 			inbox := s.open(b, mail.Inbox)
-			second(b.Move(s.ctx, inbox, "Archive", inbox.View().Messages))
+			second(b.Move(s.ctx, inbox, "Archive", inbox.View().Messages.Slice()))
 			setWall(16 * 24 * time.Hour)
 			meanwhile = func() {}
 		}
@@ -234,7 +234,7 @@ func TestWithoutPolls(t *testing.T) {
 			must(there.Store(s.ctx, uids(1, 9), op, mail.Seen))
 			for range 2 {
 				s.sleep(11 * time.Second)
-				s.want("messages", here.View().Messages, there.View().Messages)
+				s.want("messages", here.View().Messages.Slice(), there.View().Messages.Slice())
 				check(there.Checkpoint(s.ctx))
 			}
 		}
@@ -261,7 +261,7 @@ func TestStaleReplica(t *testing.T) {
 		a, b := s.login(0), s.login(1)
 		check(s.Net.Model().Isolate(s.Machines[1].Name))
 		s.add(a, mail.Inbox, "new")
-		msg := s.open(a, mail.Inbox).View().Messages[0]
+		msg := s.open(a, mail.Inbox).View().Messages.Slice()[0]
 		_, err := b.Summaries(s.ctx, []mail.BlobID{msg.Blob})
 		s.want("an error without a quorum", err != nil, true)
 		check(s.Net.Model().Rejoin(s.Machines[1].Name))
@@ -280,7 +280,7 @@ func TestFullMailbox(t *testing.T) {
 		s.add(a, mail.Inbox, "a")
 		inbox := s.open(a, mail.Inbox)
 		double := func() error {
-			_, _, err := a.Copy(s.ctx, mail.Inbox, must(inbox.Sync(s.ctx)).Messages)
+			_, _, err := a.Copy(s.ctx, mail.Inbox, must(inbox.Sync(s.ctx)).Messages.Slice())
 			return err
 		}
 		check(errors.Join(double(), double()))

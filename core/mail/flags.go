@@ -74,7 +74,12 @@ func (f Flags) Apply(op Op, with Flags) Flags {
 	return with
 }
 
-// keywords returns the names that are not IMAP's own flags.
-func (f Flags) keywords() []string {
-	return slices.DeleteFunc(f.List(), func(name string) bool { return slices.Contains(systemFlags, name) })
+// appendKeywords appends the names that are not IMAP's own flags, unless the list has them.
+func (f Flags) appendKeywords(list []string) []string {
+	for name := range strings.FieldsSeq(string(f)) {
+		if !slices.Contains(systemFlags, name) && !slices.Contains(list, name) {
+			list = append(list, name)
+		}
+	}
+	return list
 }

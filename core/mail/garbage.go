@@ -90,7 +90,7 @@ func (a *Account) sweep(ctx context.Context) error {
 func (m *Mailbox) addNames(ctx context.Context, named map[string]bool) error {
 	m.checkpointing = true // none in the background: nobody else has this Mailbox
 	v, err := m.Sync(ctx)
-	if err == nil && slices.ContainsFunc(v.expunged, m.expired) {
+	if err == nil && slices.ContainsFunc(v.expunged.Slice(), m.expired) {
 		if err = m.checkpoint(ctx); err == nil {
 			v, err = m.Sync(ctx)
 		}
@@ -99,7 +99,7 @@ func (m *Mailbox) addNames(ctx context.Context, named map[string]bool) error {
 		return err
 	}
 	named[stateKey(m.id, m.base.id)] = true
-	for _, msg := range slices.Concat(v.Messages, v.expunged) {
+	for _, msg := range v.stored() {
 		named[rawPrefix+msg.Blob.String()] = true
 	}
 	return nil
@@ -171,12 +171,12 @@ func (a *Account) Restore(ctx context.Context, since time.Time) (n int, err erro
 	}
 	live, last := map[BlobID]bool{}, map[BlobID]place{} // a message that was moved returns to its last place
 	for i, v := range views {
-		for _, m := range v.Messages {
+		for _, m := range v.Messages.All() {
 			if live[m.Blob] = true; undeleted[boxes[i].ID] {
 				n++
 			}
 		}
-		for _, m := range v.expunged {
+		for _, m := range v.expunged.Slice() {
 			if m.ModSeq >= max(stampAt(since), last[m.Blob].msg.ModSeq) {
 				last[m.Blob] = place{i, m}
 			}
@@ -184,7 +184,7 @@ func (a *Account) Restore(ctx context.Context, since time.Time) (n int, err erro
 	}
 	for i, v := range views {
 		var list []Message
-		for _, m := range v.expunged {
+		for _, m := range v.expunged.Slice() {
 			if !live[m.Blob] && last[m.Blob] == (place{i, m}) {
 				m.Flags = m.Flags.Apply(Remove, Deleted)
 				list = append(list, m)
@@ -228,11 +228,11 @@ func (a *Account) Check(ctx context.Context) (n int, faults []string, err error)
 		return 0, nil, err
 	}
 	for b, v := range views {
-		lines := make([]string, len(v.Messages))
+		lines := make([]string, v.Messages.Len())
 		err := rt.Each(ctx, a.env, "mail check", 16, len(lines), func(ctx context.Context, i int) error {
-			err := a.checkMessage(ctx, v.Messages[i])
+			err := a.checkMessage(ctx, *v.Messages.At(i))
 			if errors.Is(err, ErrNoMessage) || errors.Is(err, ErrDamaged) {
-				lines[i], err = fmt.Sprintf("%s, UID %d: %v", boxes[b].Name, v.Messages[i].UID, err), nil
+				lines[i], err = fmt.Sprintf("%s, UID %d: %v", boxes[b].Name, v.Messages.At(i).UID, err), nil
 			}
 			return err
 		})

@@ -53,15 +53,14 @@ func (t tail) missing(base *checkpoint) (least uint64) {
 
 // lateMessages returns the messages of a state that some client may have passed: their UIDs were skipped, or
 // the checkpoint went beyond them.
-func (t tail) lateMessages(base *checkpoint, v *View) (late []Message) {
+func (t tail) lateMessages(base *checkpoint, v *View) []Message {
 	ranges := []Range(t.skipped())
 	for _, r := range t {
 		if r.isClaim() && r.First < base.view.UIDNext {
 			ranges = append(ranges, Range{First: r.First, Last: r.last})
 		}
 	}
-	each(v.Messages, Union(ranges), func(m *Message) { late = append(late, *m) })
-	return late
+	return v.Messages.pick(Union(ranges))
 }
 
 // floor returns the stamp above which the row's writer may have lacked rows.
@@ -109,7 +108,7 @@ func (t tail) repetition(base *checkpoint) record {
 	}
 	if floor < high { // a row has overtaken a part of the checkpoint
 		rec.Forgotten = floor < base.view.forgotten
-		for _, m := range slices.Concat(base.view.Messages, base.view.expunged) {
+		for _, m := range base.view.stored() {
 			if m.ModSeq > floor {
 				touched = append(touched, Range{First: m.UID, Last: m.UID})
 			}

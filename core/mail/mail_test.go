@@ -114,7 +114,7 @@ func (s *scene) show(a *mail.Account, name string) string {
 	m := s.open(a, name)
 	defer m.Close()
 	var lines []string
-	for _, msg := range m.View().Messages {
+	for _, msg := range m.View().Messages.Slice() {
 		lines = append(lines, strings.TrimSpace(fmt.Sprint(msg.UID, " ", s.read(a, msg, 0, 1<<30), " ",
 			msg.Flags)))
 	}
@@ -158,15 +158,15 @@ func TestSites(t *testing.T) {
 		second(a.Append(s.ctx, "inbox", mail.NewMessage{Bytes: []byte("three"), Flags: "old", Date: date}))
 		inbox, other := s.open(a, mail.Inbox), s.open(b, mail.Inbox)
 		before := other.View()
-		s.want("date", before.Messages[2].Date().Format(time.RFC3339), date.Format(time.RFC3339))
+		s.want("date", before.Messages.At(2).Date().Format(time.RFC3339), date.Format(time.RFC3339))
 
 		must(inbox.Store(s.ctx, uids(2, 9), mail.Add, mail.Seen))
 		after := must(other.Wait(s.ctx, before))
 		s.want("counts", []any{after.Unseen, after.Bytes, after.Keywords},
 			[]any{1, int64(11), []string{"old"}})
-		s.want("ModSeq of an unchanged message", after.Messages[0].ModSeq, before.Messages[0].ModSeq)
+		s.want("ModSeq of an unchanged message", after.Messages.At(0).ModSeq, before.Messages.At(0).ModSeq)
 
-		second(b.Move(s.ctx, other, "Archive", after.Messages[1:2]))
+		second(b.Move(s.ctx, other, "Archive", after.Messages.Slice()[1:2]))
 		s.want("INBOX", s.show(a, mail.Inbox), `1 one, 3 three \Seen old`)
 		s.want("Archive", s.show(s.login(0), "Archive"), `1 two \Seen`)
 		s.want("vanished", inbox.View().Vanished(after.HighestModSeq).String(), "2")
@@ -182,7 +182,7 @@ func TestRead(t *testing.T) {
 		rand.NewChaCha8([32]byte{}).Read(text)
 		a := s.login(0)
 		s.add(a, mail.Inbox, string(text), "")
-		list := s.open(a, mail.Inbox).View().Messages
+		list := s.open(a, mail.Inbox).View().Messages.Slice()
 		for _, r := range [][2]int{{0, 1 << 30}, {0, 0}, {chunk - 1, 2}, {chunk, chunk}, {9 * chunk, 9},
 			{10 * chunk, 1}} {
 			want := text[min(r[0], len(text)):min(r[0]+r[1], len(text))]
@@ -208,12 +208,12 @@ func TestRoundTrips(t *testing.T) {
 		var inbox *mail.Mailbox
 		rounds("open a new mailbox", 1, func() { inbox = s.open(a, mail.Inbox) })
 		for range 14 {
-			second(a.Copy(s.ctx, mail.Inbox, must(inbox.Sync(s.ctx)).Messages))
+			second(a.Copy(s.ctx, mail.Inbox, must(inbox.Sync(s.ctx)).Messages.Slice()))
 		}
-		list := must(inbox.Sync(s.ctx)).Messages
+		list := must(inbox.Sync(s.ctx)).Messages.Slice()
 		rounds("append, and see it", 3, func() {
 			uid := s.add(a, mail.Inbox, "more")[0]
-			_, shown := inbox.View().Find(uid)
+			_, shown := inbox.View().Messages.Find(uid)
 			s.want("shown", shown, true)
 		})
 		rounds("copy 10,000", 3, func() { second(a.Copy(s.ctx, mail.Inbox, list[:10_000])) })
@@ -224,7 +224,7 @@ func TestRoundTrips(t *testing.T) {
 		rounds("open again", 1, func() { s.open(a, mail.Inbox) })
 		b = s.login(2)
 		rounds("open with a checkpoint", 2, func() { s.open(b, mail.Inbox) })
-		s.want("the same view", s.open(b, mail.Inbox).View().Messages, inbox.View().Messages)
+		s.want("the same view", s.open(b, mail.Inbox).View().Messages.Slice(), inbox.View().Messages.Slice())
 		listAll := func(want int) func() {
 			return func() {
 				names, views, err := b.List(s.ctx, func(all []mail.Info) []mail.Info { return all })

@@ -267,7 +267,7 @@ func (m *Mailbox) Wait(ctx context.Context, seen *View) (*View, error) {
 
 // checkKeywords returns ErrLimit if a mailbox would have too many keywords with some flags, as far as known.
 func (a *Account) checkKeywords(id MailboxID, flags Flags) error {
-	names := flags.keywords()
+	names := flags.appendKeywords(nil)
 	if slices.ContainsFunc(names, func(name string) bool { return len(name) > keywordMax }) {
 		return fmt.Errorf("%w: a keyword has at most %d bytes", ErrLimit, keywordMax)
 	} else if len(names) == 0 {
@@ -286,7 +286,7 @@ func (a *Account) checkKeywords(id MailboxID, flags Flags) error {
 // affected returns the UIDs of a set whose flags an operation changes, and those that changed after a ModSeq.
 func (v *View) affected(uids UIDSet, op Op, flags Flags, unchangedSince uint64) (changed, modified UIDSet) {
 	from, differs := Flags("?"), false
-	each(v.Messages, uids, func(m *Message) {
+	v.Messages.each(uids, func(m *Message) {
 		if m.Flags != from {
 			from, differs = m.Flags, m.Flags.Apply(op, flags) != m.Flags
 		}
@@ -365,7 +365,7 @@ func (m *Mailbox) StoreIf(ctx context.Context, uids UIDSet, op Op, flags Flags, 
 // Expunge removes the messages with some UIDs, whatever their flags are. Cost: one round trip.
 func (m *Mailbox) Expunge(ctx context.Context, uids UIDSet) (*View, error) {
 	return m.change(ctx, func(v *View) (present UIDSet) {
-		each(v.Messages, uids, func(m *Message) { present = present.Add(m.UID) })
+		v.Messages.each(uids, func(m *Message) { present = present.Add(m.UID) })
 		return present
 	}, func(part UIDSet) record { return record{Expunged: part} })
 }

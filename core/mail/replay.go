@@ -33,21 +33,54 @@ func (t tail) extends(start tail) bool {
 	})
 }
 
-// replay returns the state after the tail, from that before it.
+// replay returns the state after the tail, from that before it. It copies only the messages that rows name.
 func (t tail) replay(before *View) *View {
 	if len(t) == 0 {
 		return before
 	}
 	v := *before
 	v.HighestModSeq = max(v.HighestModSeq, t[len(t)-1].Stamp)
-	t.addEntries(&v)
-	expungedAt := map[UID]uint64{}
+	var ranges []Range
 	for _, r := range t {
+		ranges = append(append(ranges, r.uids()...), r.record.Touched...)
+		if v.UIDNext = max(v.UIDNext, r.last+1); r.record.Forgotten {
+			v.forgotten = max(v.forgotten, r.Stamp)
+		}
 		if strings.HasPrefix(r.key, conditionalPrefix) {
 			v.conditional = max(v.conditional, r.Stamp)
 		}
+	}
+	named := Union(ranges)
+	messages, gone := t.change(t.addEntries(v.Messages.pick(named)))
+	expunged := append(v.expunged.pick(named), gone...)
+	sortByUID(expunged)
+	v.Messages = v.Messages.Replace(named, t.touch(messages))
+	v.expunged = v.expunged.Replace(named, t.touch(expunged))
+	v.count()
+	return &v
+}
+
+// addEntries adds the messages of the tail to some. Both slices are ordered by UID, as all in this file.
+func (t tail) addEntries(messages []Message) []Message {
+	n := len(messages)
+	for _, r := range t {
+		messages = slices.Grow(messages, len(r.record.Entries))
+		for i, e := range r.record.Entries {
+			messages = append(messages, Message{r.First + UID(i), e.Size, r.Stamp, e.Blob, e.Flags, e.Date})
+		}
+	}
+	if len(messages) > n {
+		sortByUID(messages)
+	}
+	return messages
+}
+
+// change applies the changes of flags and the expunges, in place.
+func (t tail) change(messages []Message) (kept, gone []Message) {
+	expungedAt := map[UID]uint64{}
+	for _, r := range t {
 		from, to := Flags("?"), Flags("")
-		each(v.Messages, r.record.Changed, func(m *Message) {
+		each(messages, r.record.Changed, func(m *Message) {
 			if m.Flags != from {
 				from, to = m.Flags, m.Flags.Apply(r.record.Op, r.record.Flags)
 			}
@@ -55,81 +88,40 @@ func (t tail) replay(before *View) *View {
 				m.Flags, m.ModSeq = to, max(m.ModSeq, r.Stamp)
 			}
 		})
-		each(v.Messages, r.record.Expunged, func(m *Message) {
+		each(messages, r.record.Expunged, func(m *Message) {
 			expungedAt[m.UID] = cmp.Or(expungedAt[m.UID], r.Stamp)
 		})
 	}
-	v.expunge(expungedAt)
-	t.touch(&v)
-	v.id, v.parent, v.changed = new(byte), nil, nil
-	if len(expungedAt) == 0 && len(v.Messages) == len(before.Messages) {
-		v.parent, v.changed = before.id, t.changed()
+	if len(expungedAt) == 0 {
+		return messages, nil
 	}
-	if v.changed == nil || !v.recount(before) {
-		v.count()
-	}
-	return &v
-}
-
-// changed returns the UIDs whose flags or MODSEQ the rows may change.
-func (t tail) changed() UIDSet {
-	var list []Range
-	for _, r := range t {
-		list = append(append(list, r.record.Changed...), r.record.Touched...)
-	}
-	return Union(list)
-}
-
-// addEntries gives a view its own list of messages, with those of the tail.
-func (t tail) addEntries(v *View) {
-	var added []Message
-	next := v.UIDNext
-	for _, r := range t {
-		for i, e := range r.record.Entries {
-			added = append(added, Message{r.First + UID(i), e.Size, r.Stamp, e.Blob, e.Flags, e.Date})
-		}
-		next = max(next, r.last+1)
-	}
-	sortByUID(added)
-	v.Messages = slices.Concat(v.Messages, added)
-	if len(added) > 0 && added[0].UID < v.UIDNext {
-		sortByUID(v.Messages)
-	}
-	v.UIDNext = next
-}
-
-// expunge moves messages to the expunged ones. It has the stamp of each.
-func (v *View) expunge(stamps map[UID]uint64) {
-	if len(stamps) == 0 {
-		return
-	}
-	var gone []Message
-	uids, kept := slices.Sorted(maps.Keys(stamps)), v.Messages[:0]
-	for _, m := range v.Messages {
-		if len(uids) > 0 && m.UID == uids[0] {
-			m.ModSeq = max(m.ModSeq, stamps[m.UID])
-			gone, uids = append(gone, m), uids[1:]
-		} else {
+	kept = messages[:0]
+	for _, m := range messages {
+		if stamp := expungedAt[m.UID]; stamp == 0 {
 			kept = append(kept, m)
+		} else {
+			m.ModSeq = max(m.ModSeq, stamp)
+			gone = append(gone, m)
 		}
 	}
-	v.Messages, v.expunged = kept, slices.Concat(v.expunged, gone)
-	sortByUID(v.expunged)
+	return kept, gone
 }
 
-// touch raises the MODSEQ of the messages whose late changes were repeated.
-func (t tail) touch(v *View) {
-	shared := true // with the checkpoint
+// touch raises the MODSEQ of the messages whose late changes were repeated, in place.
+func (t tail) touch(messages []Message) []Message {
 	for _, r := range t {
-		if len(r.record.Touched) > 0 && shared {
-			v.expunged, shared = slices.Clone(v.expunged), false
+		each(messages, r.record.Touched, func(m *Message) { m.ModSeq = max(m.ModSeq, r.Stamp) })
+	}
+	return messages
+}
+
+// each calls f for the messages that are in a set.
+func each(messages []Message, uids UIDSet, f func(*Message)) {
+	for _, r := range uids {
+		part := within(messages, r)
+		for i := range part {
+			f(&part[i])
 		}
-		if r.record.Forgotten {
-			v.forgotten = max(v.forgotten, r.Stamp)
-		}
-		raise := func(m *Message) { m.ModSeq = max(m.ModSeq, r.Stamp) }
-		each(v.Messages, r.record.Touched, raise)
-		each(v.expunged, r.record.Touched, raise)
 	}
 }
 

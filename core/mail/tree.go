@@ -295,7 +295,7 @@ func (a *Account) moveInbox(ctx context.Context, to string) error {
 		return err
 	}
 	defer inbox.Close()
-	_, _, err = a.Move(ctx, inbox, to, inbox.View().Messages)
+	_, _, err = a.Move(ctx, inbox, to, inbox.View().Messages.Slice())
 	return err
 }
 

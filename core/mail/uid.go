@@ -3,6 +3,7 @@ package mail
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 )
@@ -29,9 +30,12 @@ func (s UIDSet) Add(uid UID) UIDSet {
 }
 
 // Has reports whether the set has a UID.
-func (s UIDSet) Has(uid UID) bool {
-	i, _ := slices.BinarySearchFunc(s, uid, func(r Range, uid UID) int { return cmp.Compare(r.Last, uid) })
-	return i < len(s) && s[i].First <= uid
+func (s UIDSet) Has(uid UID) bool { return s.meets(uid, uid) }
+
+// meets reports whether the set has any UID from first to last.
+func (s UIDSet) meets(first, last UID) bool {
+	i := sort.Search(len(s), func(i int) bool { return s[i].Last >= first })
+	return i < len(s) && s[i].First <= last
 }
 
 // Union returns the set of all UIDs in ranges, which may have any order. It reorders the ranges.

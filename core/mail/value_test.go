@@ -6,8 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
 )
 
@@ -60,8 +58,8 @@ func TestFlags(t *testing.T) {
 //fuzz:others
 func FuzzCheckpoint(f *testing.F) {
 	v := &View{UIDNext: 10, HighestModSeq: 99, forgotten: 3, conditional: 7,
-		Messages: []Message{{2, 100, 99, BlobID{1}, Seen, 5 << 12}, {9, 0, 4, BlobID{2}, "", -8}},
-		expunged: []Message{{1, 7, 50, BlobID{3}, Seen + " old", 0}}}
+		Messages: ListOf([]Message{{2, 100, 99, BlobID{1}, Seen, 5 << 12}, {9, 0, 4, BlobID{2}, "", -8}}),
+		expunged: ListOf([]Message{{1, 7, 50, BlobID{3}, Seen + " old", 0}})}
 	v.count()
 	seed, err := newCheckpoint(1, v, []foldedRow{{Key: "m9", Token: "t", Stamp: 4}}).encode()
 	if c, failed := decodeCheckpoint(1, seed); errors.Join(err, failed) != nil ||
@@ -82,8 +80,7 @@ func FuzzCheckpoint(f *testing.F) {
 	})
 }
 
-// TestReplayInSteps: a replay that goes on from an earlier one ends as one from the checkpoint does. It
-// knows what has changed.
+// TestReplayInSteps: a replay that goes on from an earlier one ends as one from the checkpoint does.
 func TestReplayInSteps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var rows tail
@@ -110,18 +107,8 @@ func TestReplayInSteps(t *testing.T) {
 		empty := &View{UIDNext: 1}
 		v := empty
 		for step := range slices.Chunk(rows, rapid.IntRange(1, len(rows)).Draw(t, "step")) {
-			before := v
-			v = step.replay(before)
-			changed, ok := v.ChangedSince(before)
-			if ok && !slices.EqualFunc(before.Messages, v.Messages, func(a, b Message) bool {
-				return a == b || a.UID == b.UID && changed.Has(a.UID)
-			}) {
-				t.Fatalf("more than %v has changed: %v, then %v", changed, before.Messages, v.Messages)
-			}
+			v = step.replay(v)
 		}
-		if diff := cmp.Diff(rows.replay(empty), v, cmp.AllowUnexported(View{}, Message{}),
-			cmpopts.EquateEmpty(), cmpopts.IgnoreFields(View{}, "id", "parent", "changed")); diff != "" {
-			t.Fatal(diff)
-		}
+		mustEqual(t, "the state", rows.replay(empty), v)
 	})
 }

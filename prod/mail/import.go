@@ -105,12 +105,12 @@ func (im *Import) mailbox(ctx context.Context, box sourceMailbox, r *Receipt) er
 		return err
 	}
 	have := holdings{account: im.To, unread: map[outline][]mail.BlobID{}, sums: map[content]int{}}
-	for _, m := range views[0].Messages {
+	for _, m := range views[0].Messages.All() {
 		o := outline{m.Date().Unix(), int64(m.Size)}
 		have.unread[o] = append(have.unread[o], m.Blob)
 	}
 	listed := len(list)
-	if list, err = have.mayLack(ctx, views[0].Messages, list); err != nil {
+	if list, err = have.mayLack(ctx, views[0].Messages.Slice(), list); err != nil {
 		return err
 	}
 	r.Present = listed - len(list)

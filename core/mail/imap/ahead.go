@@ -33,7 +33,7 @@ type content struct {
 func (s *session) contents(indexes []int) ([]content, error) {
 	blobs := make([]mail.BlobID, len(indexes))
 	for k, i := range indexes {
-		blobs[k] = s.box.messages[i].Blob
+		blobs[k] = s.box.messages.At(i).Blob
 	}
 	summaries, err := s.account.Summaries(s.ctx, blobs)
 	if err != nil {
@@ -111,7 +111,7 @@ func (f *fetch) hull(summary *mail.Summary) extent {
 // pipelined is contents for one message. Some clients send a FETCH for each message, and do not wait for the
 // answers. So it also reads ahead for the commands that have arrived, and keeps that for them.
 func (f *fetch) pipelined(s *session, index int) ([]content, error) {
-	if len(s.ahead) == 0 || s.ahead[0].blob != s.box.messages[index].Blob {
+	if len(s.ahead) == 0 || s.ahead[0].blob != s.box.messages.At(index).Blob {
 		list, err := s.contents(append([]int{index}, s.upcoming()...))
 		if err != nil {
 			return nil, err

@@ -78,7 +78,7 @@ func (s *session) showAdded(to mail.Info, uids []mail.UID) error {
 	if s.box == nil || s.box.id != to.ID {
 		return nil
 	}
-	if _, shown := s.box.View().Find(uids[len(uids)-1]); shown {
+	if _, shown := s.box.View().Messages.Find(uids[len(uids)-1]); shown {
 		return nil
 	}
 	return s.sync()
@@ -121,8 +121,8 @@ func (s *session) current(set set) (list []mail.Message, uids mail.UIDSet, err e
 		return nil, nil, err
 	}
 	for _, i := range indexes {
-		if at, exists := v.Find(s.box.messages[i].UID); exists {
-			list, uids = append(list, v.Messages[at]), uids.Add(v.Messages[at].UID)
+		if at, exists := v.Messages.Find(s.box.messages.At(i).UID); exists {
+			list, uids = append(list, *v.Messages.At(at)), uids.Add(v.Messages.At(at).UID)
 		} else if !set.uid {
 			return nil, nil, errExpunged
 		}

@@ -78,7 +78,7 @@ func (f *fetch) run(s *session) error {
 	}
 	if err = f.stream(s, indexes); err != nil { // The client may have missed some of the new flags.
 		for _, i := range indexes {
-			if f.marked.Has(s.box.messages[i].UID) {
+			if f.marked.Has(s.box.messages.At(i).UID) {
 				s.tellFlags(i, true)
 			}
 		}
@@ -98,7 +98,7 @@ func (f *fetch) choose(s *session) ([]int, error) {
 	} else if f.vanished { // Here * is above the last message, since the last may be among them.
 		s.tellVanished(f.set.numbers(b.uidNext), f.changedSince)
 	}
-	unchanged := func(i int) bool { return b.messages[i].ModSeq <= f.changedSince && f.changedSince > 0 }
+	unchanged := func(i int) bool { return b.messages.At(i).ModSeq <= f.changedSince && f.changedSince > 0 }
 	return slices.DeleteFunc(f.page.of(indexes), unchanged), err
 }
 
@@ -110,7 +110,7 @@ func (f *fetch) markSeen(s *session, indexes []int) error {
 		return nil
 	}
 	for _, i := range indexes {
-		if m := &b.messages[i]; !m.Flags.Has(mail.Seen) {
+		if m := b.messages.At(i); !m.Flags.Has(mail.Seen) {
 			f.marked = f.marked.Add(m.UID)
 		}
 	}
@@ -156,7 +156,7 @@ func (f *fetch) stream(s *session, indexes []int) (first error) {
 
 // tell sends the response for one message. After an error it has the items before the one that failed.
 func (f *fetch) tell(s *session, c *content) error {
-	r, m := response{session: s, index: c.index}, &s.box.messages[c.index]
+	r, m := response{session: s, index: c.index}, s.box.messages.At(c.index)
 	defer r.end()
 	marked := f.marked.Has(m.UID)
 	if marked && s.enabled.has(condStore|rev2) && !s.enabled.has(uidOnly) && !f.has("UID") {

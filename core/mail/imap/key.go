@@ -43,7 +43,7 @@ type candidate struct {
 	found [2][]bool
 }
 
-func (c *candidate) message() *mail.Message { return &c.box.messages[c.index] }
+func (c *candidate) message() *mail.Message { return c.box.messages.At(c.index) }
 
 // key is a search key (RFC 9051 §6.4.4).
 type key func(c *candidate) verdict

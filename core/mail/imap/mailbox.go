@@ -107,7 +107,7 @@ func (s *session) tellStatus(info mail.Info, v *mail.View, items []string) {
 func (s *session) statusValue(info mail.Info, v *mail.View, item string) any {
 	switch item {
 	case "MESSAGES":
-		return len(v.Messages)
+		return v.Messages.Len()
 	case "UIDNEXT":
 		return v.UIDNext
 	case "UIDVALIDITY":
@@ -134,8 +134,8 @@ func (s *session) statusValue(info mail.Info, v *mail.View, item string) any {
 
 // deleted returns the number and the size of the messages that have \Deleted.
 func deleted(v *mail.View) (n int, bytes int64) {
-	for i := range v.Messages {
-		if m := &v.Messages[i]; m.Flags.Has(mail.Deleted) {
+	for _, m := range v.Messages.All() {
+		if m.Flags.Has(mail.Deleted) {
 			n, bytes = n+1, bytes+int64(m.Size)
 		}
 	}

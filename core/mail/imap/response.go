@@ -23,7 +23,7 @@ func (r *response) item(name string) *output {
 		out.text(" ")
 	case r.enabled.has(uidOnly):
 		out.text("* ")
-		out.number(uint64(r.box.messages[r.index].UID))
+		out.number(uint64(r.box.messages.At(r.index).UID))
 		out.text(" UIDFETCH (")
 	default:
 		out.text("* ")

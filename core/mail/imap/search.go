@@ -90,7 +90,7 @@ func (c *search) run(s *session) error {
 	c.remember(s, returned)
 	highest := uint64(0)
 	for i := 0; c.modSeq && i < len(returned); i++ {
-		highest = max(highest, s.box.messages[returned[i]].ModSeq)
+		highest = max(highest, s.box.messages.At(returned[i]).ModSeq)
 	}
 	if !c.extended {
 		tellSearch(s, found, highest)
@@ -125,7 +125,7 @@ func (c *search) find(s *session) (found []int, err error) {
 		enough = c.page.last
 	}
 	var open []int // the view does not decide them
-	n, m := len(s.box.messages), &candidate{box: s.box}
+	n, m := s.box.messages.Len(), &candidate{box: s.box}
 	for k := 0; k < n && int64(len(found)) < enough; k++ {
 		if m.index = k; c.page.backwards {
 			m.index = n - 1 - k
@@ -214,7 +214,7 @@ func (c *search) read(ctx context.Context, s *session, m *content) (verdict, err
 // number returns the number by which the client of a command knows a message.
 func (s *session) number(i int) uint64 {
 	if s.command.uid {
-		return uint64(s.box.messages[i].UID)
+		return uint64(s.box.messages.At(i).UID)
 	}
 	return uint64(i + 1)
 }

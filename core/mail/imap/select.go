@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 
 	"granary/core/mail"
 )
@@ -67,16 +66,18 @@ func (s *session) open(name string, readOnly bool, since resync) error {
 	s.box = &selection{Mailbox: box, id: info.ID, readOnly: readOnly,
 		view: v, messages: v.Messages, uidNext: v.UIDNext, modSeq: v.HighestModSeq}
 	s.tellKeywords()
-	s.out.line("* %d EXISTS", len(v.Messages))
+	s.out.line("* %d EXISTS", v.Messages.Len())
 	if s.enabled.has(rev2) {
 		s.out.line(`* LIST () "/" %s`, s.mailbox(info.Name))
 	} else {
 		s.out.line("* 0 RECENT")
 	}
 	if v.Unseen > 0 && !s.enabled.has(rev2|uidOnly) {
-		unseen := func(m mail.Message) bool { return !m.Flags.Has(mail.Seen) }
-		if i := slices.IndexFunc(v.Messages[:min(len(v.Messages), unseenScan)], unseen); i >= 0 {
-			s.out.line("* OK [UNSEEN %d] First unseen.", i+1)
+		for i := range min(v.Messages.Len(), unseenScan) {
+			if !v.Messages.At(i).Flags.Has(mail.Seen) {
+				s.out.line("* OK [UNSEEN %d] First unseen.", i+1)
+				break
+			}
 		}
 	}
 	s.out.line("* OK [UIDVALIDITY %d] UIDs are valid.", info.UIDValidity)
@@ -87,8 +88,8 @@ func (s *session) open(name string, readOnly bool, since resync) error {
 	}
 	if since.uidValidity == info.UIDValidity && since.modSeq != v.HighestModSeq {
 		s.tellVanished(since.known, since.modSeq)
-		for i := range v.Messages {
-			if m := &v.Messages[i]; m.ModSeq > since.modSeq && since.known.Has(m.UID) {
+		for i, m := range v.Messages.All() {
+			if m.ModSeq > since.modSeq && since.known.Has(m.UID) {
 				s.tellFlags(i, true)
 			}
 		}
@@ -154,13 +155,13 @@ func parseBatches(p *parser) action {
 		}
 		s.out.text("* UIDBATCHES (TAG ", quoted(s.command.tag, false), ")")
 		list, separator := s.box.messages, " "
-		n := int64(len(list))
+		n := int64(list.Len())
 		for batch := first; batch <= min(last, (n+size-1)/size); batch++ {
 			end, low := n-(batch-1)*size, mail.UID(1)
 			if end > size {
-				low = list[end-size].UID
+				low = list.At(int(end - size)).UID
 			}
-			fmt.Fprintf(&s.out, "%s%d:%d", separator, list[end-1].UID, low)
+			fmt.Fprintf(&s.out, "%s%d:%d", separator, list.At(int(end-1)).UID, low)
 			separator = ","
 		}
 		s.out.text("\r\n")

@@ -19,9 +19,8 @@ type selection struct {
 
 	// view is the newest view whose changes the client was told, but for those that are withheld.
 	view *mail.View
-	// messages are in the order of their sequence numbers. Nearly always they are view.Messages: never
-	// change them.
-	messages []mail.Message
+	// messages are in the order of their sequence numbers. Nearly always they are view.Messages.
+	messages mail.List
 	// withheld says that some of the messages are expunged, and the client could not be told yet.
 	withheld bool
 	// uidNext is the greatest UIDNext of all views so far. A new message below it is not shown.
@@ -36,9 +35,9 @@ type selection struct {
 
 // last returns the number that * stands for; 0 if there are no messages.
 func (b *selection) last(uid bool) mail.UID {
-	n := len(b.messages)
+	n := b.messages.Len()
 	if uid && n > 0 {
-		return b.messages[n-1].UID
+		return b.messages.At(n - 1).UID
 	}
 	return mail.UID(n)
 }
@@ -49,17 +48,16 @@ func (b *selection) resolve(s set) (indexes []int, err error) {
 	if s.saved {
 		numbers = b.saved
 	}
-	known := mail.View{Messages: b.messages}
 	for _, r := range numbers {
 		from, to := int(r.First)-1, int(r.Last)
 		if s.uid || s.saved {
 			var found bool
-			from, _ = known.Find(r.First)
-			if to, found = known.Find(r.Last); found {
+			from, _ = b.messages.Find(r.First)
+			if to, found = b.messages.Find(r.Last); found {
 				to++
 			}
 		} else if r.First == 0 || r.Last > b.last(false) {
-			return nil, bad("The mailbox has %d messages.", len(b.messages))
+			return nil, bad("The mailbox has %d messages.", b.messages.Len())
 		}
 		for indexes = slices.Grow(indexes, to-from); from < to; from++ {
 			indexes = append(indexes, from)
@@ -71,7 +69,7 @@ func (b *selection) resolve(s set) (indexes []int, err error) {
 // uids returns the UIDs of the messages with some ascending indexes.
 func (b *selection) uids(indexes []int) (uids mail.UIDSet) {
 	for _, i := range indexes {
-		uids = uids.Add(b.messages[i].UID)
+		uids = uids.Add(b.messages.At(i).UID)
 	}
 	return uids
 }
@@ -89,8 +87,8 @@ func (b *selection) numbers(indexes []int, uid bool) (numbers mail.UIDSet) {
 
 // difference is what a view changes for a client.
 type difference struct {
-	messages []mail.Message // after it
-	expunged []int          // indexes before it
+	messages mail.List // after it
+	expunged []int     // indexes before it
 	changed  []change
 	added    bool
 	withheld bool
@@ -102,59 +100,25 @@ type change struct {
 	old   mail.Flags
 }
 
-// compare returns the difference to a view. With keepNumbers, expunged messages stay. Cost: one pass over the
-// messages; they are copied only if the client must see others than the view has.
+// compare returns the difference to a view. With keepNumbers, expunged messages stay.
 func (b *selection) compare(v *mail.View, keepNumbers bool) (d difference) {
-	if uids, ok := v.ChangedSince(b.view); ok && !b.withheld && len(b.messages) == len(v.Messages) {
-		return b.compareFlags(v, uids)
-	}
-	var own []mail.Message // nil while the result is a prefix of v.Messages
-	next, copied := 0, 0   // v.Messages[copied:next] belong to the result, and are not in own yet
-	fork := func() {
-		if own == nil {
-			own = make([]mail.Message, 0, len(v.Messages)+1)
-		}
-		own, copied = append(own, v.Messages[copied:next]...), next
-	}
-	hideBelow := func(uid mail.UID) {
-		for next < len(v.Messages) && v.Messages[next].UID < uid {
-			fork()
-			next, copied = next+1, next+1
-		}
-	}
-	for i := range b.messages {
-		old := &b.messages[i]
-		hideBelow(old.UID)
+	var hidden mail.UIDSet
+	var kept []mail.Message
+	for c := range b.messages.Diff(v.Messages) {
 		switch {
-		case next < len(v.Messages) && v.Messages[next].UID == old.UID:
-			if m := &v.Messages[next]; m.ModSeq != old.ModSeq || m.Flags != old.Flags {
-				d.changed = append(d.changed, change{i - len(d.expunged), old.Flags})
-			}
-			next++
+		case c.Old == nil && c.New.UID < b.uidNext:
+			hidden = hidden.Add(c.New.UID)
+		case c.Old == nil:
+			d.added = true
+		case c.New != nil:
+			d.changed = append(d.changed, change{c.Index - len(d.expunged), c.Old.Flags})
 		case keepNumbers:
-			fork()
-			own, d.withheld = append(own, *old), true
+			kept, d.withheld = append(kept, *c.Old), true
 		default:
-			d.expunged = append(d.expunged, i)
+			d.expunged = append(d.expunged, c.Index)
 		}
 	}
-	hideBelow(b.uidNext)
-	if d.messages, d.added = v.Messages, next < len(v.Messages); own != nil {
-		d.messages = append(own, v.Messages[copied:]...)
-	}
-	return d
-}
-
-// compareFlags is compare for a view with the same messages, of which only some may have changed.
-func (b *selection) compareFlags(v *mail.View, uids mail.UIDSet) difference {
-	d := difference{messages: v.Messages}
-	for _, r := range uids {
-		for i, _ := v.Find(r.First); i < len(v.Messages) && v.Messages[i].UID <= r.Last; i++ {
-			if old, m := &b.messages[i], &v.Messages[i]; m.ModSeq != old.ModSeq || m.Flags != old.Flags {
-				d.changed = append(d.changed, change{i, old.Flags})
-			}
-		}
-	}
+	d.messages = v.Messages.Replace(hidden, kept)
 	return d
 }
 
@@ -210,10 +174,10 @@ func (s *session) update(v *mail.View, keepNumbers bool, handled func(change) bo
 		s.tellKeywords()
 	}
 	if d.added {
-		s.out.line("* %d EXISTS", len(b.messages))
+		s.out.line("* %d EXISTS", b.messages.Len())
 	}
 	for _, c := range d.changed {
-		visible := s.enabled.has(condStore) || c.old != b.messages[c.index].Flags
+		visible := s.enabled.has(condStore) || c.old != b.messages.At(c.index).Flags
 		if (handled == nil || !handled(c)) && visible {
 			s.tellFlags(c.index, true)
 		}
@@ -222,7 +186,7 @@ func (s *session) update(v *mail.View, keepNumbers bool, handled func(change) bo
 
 // updateInPlace is update that keeps all indexes valid. The caller tells the flags of some messages itself.
 func (s *session) updateInPlace(v *mail.View, own mail.UIDSet) {
-	s.update(v, true, func(c change) bool { return own.Has(s.box.messages[c.index].UID) })
+	s.update(v, true, func(c change) bool { return own.Has(s.box.messages.At(c.index).UID) })
 }
 
 func (s *session) tellExpunged(indexes []int) {
@@ -249,7 +213,7 @@ func (s *session) tellKeywords() {
 
 // tellFlags sends a FETCH response that no FETCH asked for. Without flags it is only of use with CONDSTORE.
 func (s *session) tellFlags(i int, flags bool) {
-	r, m := response{session: s, index: i}, &s.box.messages[i]
+	r, m := response{session: s, index: i}, s.box.messages.At(i)
 	if !s.enabled.has(uidOnly) && (s.command.uid || s.enabled.has(condStore|rev2)) {
 		r.uid(m)
 	}

@@ -26,35 +26,37 @@ func drawMessages(t *rapid.T, label string, last mail.UID) (list []mail.Message)
 // the UIDNEXT that a client was told is not shown.
 func TestCompareAgreesWithLookUps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		b := &selection{messages: drawMessages(t, "known", 5), uidNext: 6}
-		v := &mail.View{Messages: drawMessages(t, "view", 8)}
+		known, now := drawMessages(t, "known", 5), drawMessages(t, "view", 8)
+		b := &selection{messages: mail.ListOf(known), uidNext: 6}
+		v := &mail.View{Messages: mail.ListOf(now)}
 		keepNumbers := rapid.Bool().Draw(t, "keepNumbers")
 		var want difference
-		for i, old := range b.messages {
-			switch at, found := v.Find(old.UID); {
+		var messages []mail.Message
+		for i, old := range known {
+			switch at, found := v.Messages.Find(old.UID); {
 			case found:
-				if v.Messages[at].ModSeq != old.ModSeq {
-					want.changed = append(want.changed, change{index: len(want.messages)})
+				if now[at].ModSeq != old.ModSeq {
+					want.changed = append(want.changed, change{index: len(messages)})
 				}
-				want.messages = append(want.messages, v.Messages[at])
+				messages = append(messages, now[at])
 			case keepNumbers:
-				want.messages, want.withheld = append(want.messages, old), true
+				messages, want.withheld = append(messages, old), true
 			default:
 				want.expunged = append(want.expunged, i)
 			}
 		}
-		for _, m := range v.Messages {
+		for _, m := range now {
 			if m.UID >= b.uidNext {
-				want.messages, want.added = append(want.messages, m), true
+				messages, want.added = append(messages, m), true
 			}
 		}
+		want.messages = mail.ListOf(messages)
 		got := b.compare(v, keepNumbers)
 		if diff := cmp.Diff(want, got, cmp.AllowUnexported(difference{}, change{}), cmpopts.EquateEmpty(),
-			cmpopts.EquateComparable(mail.Message{})); diff != "" {
+			cmp.Transformer("Slice", mail.List.Slice), cmpopts.EquateComparable(mail.Message{})); diff != "" {
 			t.Fatalf("-want +got:\n%s", diff)
 		}
-		same := len(v.Messages) > 0 && slices.Equal(got.messages, v.Messages)
-		if same && &got.messages[0] != &v.Messages[0] {
+		if len(now) > 0 && slices.Equal(messages, now) && got.messages.At(0) != v.Messages.At(0) {
 			t.Fatal("the messages were copied, though they are those of the view")
 		}
 	})

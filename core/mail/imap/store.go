@@ -53,7 +53,7 @@ func (c *store) run(s *session) error {
 	}
 	var from, to mail.Flags = "", mail.Flags("").Apply(c.op, c.flags) // Neighbours have the same flags.
 	s.update(v, s.command.keepNumbers, func(ch change) bool {
-		m := &b.messages[ch.index]
+		m := b.messages.At(ch.index)
 		if ch.old != from {
 			from, to = ch.old, ch.old.Apply(c.op, c.flags)
 		}
@@ -80,11 +80,11 @@ func (c *store) runIf(s *session, indexes []int) error {
 	before := b.messages
 	s.updateInPlace(v, uids)
 	failed := slices.DeleteFunc(indexes, func(i int) bool {
-		m := &b.messages[i]
-		if _, exists := v.Find(m.UID); !exists {
+		m := b.messages.At(i)
+		if _, exists := v.Messages.Find(m.UID); !exists {
 			return false
 		}
-		s.tellFlags(i, !c.silent || m.Flags != before[i].Flags.Apply(c.op, c.flags) || modified.Has(m.UID))
+		s.tellFlags(i, !c.silent || m.Flags != before.At(i).Flags.Apply(c.op, c.flags) || modified.Has(m.UID))
 		return !modified.Has(m.UID)
 	})
 	if len(failed) > 0 {
@@ -116,8 +116,8 @@ func (s *session) expunge(chosen func(mail.UID) bool) error {
 		return err
 	}
 	marked := func(v *mail.View) (uids mail.UIDSet) {
-		for i := range v.Messages {
-			if m := &v.Messages[i]; (chosen == nil || chosen(m.UID)) && m.Flags.Has(mail.Deleted) {
+		for _, m := range v.Messages.All() {
+			if (chosen == nil || chosen(m.UID)) && m.Flags.Has(mail.Deleted) {
 				uids = uids.Add(m.UID)
 			}
 		}

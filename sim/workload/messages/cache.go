@@ -1,6 +1,7 @@
 package messages
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -25,8 +26,8 @@ func (c *cache) update(v *mail.View) {
 	}
 	gone := v.Vanished(c.modSeq)
 	c.messages = slices.DeleteFunc(c.messages, func(m mail.Message) bool { return gone.Has(m.UID) })
-	for _, m := range v.Messages {
-		switch i, known := (&mail.View{Messages: c.messages}).Find(m.UID); {
+	for _, m := range v.Messages.Slice() {
+		switch i, known := slices.BinarySearchFunc(c.messages, m, byUID); {
 		case !known && m.UID >= c.next:
 			c.messages = slices.Insert(c.messages, i, m)
 		case known && m.ModSeq > c.modSeq:
@@ -35,6 +36,8 @@ func (c *cache) update(v *mail.View) {
 	}
 	c.next, c.modSeq = v.UIDNext, v.HighestModSeq
 }
+
+func byUID(a, b mail.Message) int { return cmp.Compare(a.UID, b.UID) }
 
 // shown is a view that a server has shown.
 type shown struct {
@@ -70,7 +73,7 @@ func (r *Run) imagine(final shown) {
 			c.update(first.view)
 			c.update(second.view)
 			c.update(final.view)
-			if !slices.EqualFunc(c.messages, final.view.Messages, same) {
+			if !slices.EqualFunc(c.messages, final.view.Messages.Slice(), same) {
 				a, b := slices.Index(r.History.Ops, first.MailOp), slices.Index(r.History.Ops, second.MailOp)
 				r.recordCache(fmt.Sprintf("a client of #%d and #%d", a, b), c, final)
 				return

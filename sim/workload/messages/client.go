@@ -172,7 +172,7 @@ func (s *session) end(op *check.MailOp, err error) error {
 // record records a view.
 func (s *session) record(op check.MailOp, v *mail.View) {
 	op.Return, op.UIDNext, op.ModSeq = s.History.Tick(), uint32(v.UIDNext), v.HighestModSeq
-	s.views = append(s.views, shown{s.begin(op, v.Messages...), v})
+	s.views = append(s.views, shown{s.begin(op, v.Messages.Slice()...), v})
 }
 
 // show records a view, and brings the client's cache up to date with it.
@@ -191,7 +191,7 @@ func (s *session) show(op check.MailOp, v *mail.View, session int) {
 
 // pick returns a few messages of a view, most often of the newest, and sometimes all.
 func pick(r *rand.Rand, v *mail.View) (list []mail.Message, uids mail.UIDSet) {
-	from := v.Messages
+	from := v.Messages.Slice()
 	if r.IntN(3) > 0 {
 		from = from[max(0, len(from)-4):]
 	}

@@ -101,7 +101,7 @@ func (s *session) readAll(name string) error {
 		return err
 	}
 	s.imagine(v)
-	return s.read(v.view.Messages, true)
+	return s.read(v.view.Messages.Slice(), true)
 }
 
 // catchUp brings the client's caches of some mailboxes up to date, and records them.

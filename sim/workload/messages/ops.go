@@ -60,7 +60,7 @@ func (s *session) selected(r *rand.Rand, step Step) error {
 	case len(list) == 0:
 		return nil
 	case step.Kind == Sync:
-		return s.read(v.Messages[max(0, len(v.Messages)-3):], op.Fresh)
+		return s.read(v.Messages.Slice()[max(0, v.Messages.Len()-3):], op.Fresh)
 	case step.Kind == Store:
 		return s.store(r, op, list, uids)
 	case step.Kind == StoreIf:
@@ -166,7 +166,7 @@ func (s *session) storeIf(op check.MailOp, m mail.Message) error {
 	if err != nil {
 		return err
 	}
-	if _, there := v.Find(m.UID); len(modified) > 0 || !there {
+	if _, there := v.Messages.Find(m.UID); len(modified) > 0 || !there {
 		s.server.env.Sometimes("a conditional change of flags was refused", true)
 		begun.Messages = nil
 	}

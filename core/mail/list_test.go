@@ -1,0 +1,108 @@
+package mail
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+	"pgregory.net/rapid"
+)
+
+// edges are UIDs at the ends of several pages, and of all UIDs.
+var edges = []UID{1, 2, pageUIDs - 1, pageUIDs, pageUIDs + 1, 2*pageUIDs - 1, 2 * pageUIDs, 5*pageUIDs + 7,
+	9 * pageUIDs, math.MaxUint32 - 1, math.MaxUint32}
+
+func byUID(messages map[UID]Message) []Message {
+	list := slices.Collect(maps.Values(messages))
+	sortByUID(list)
+	return list
+}
+
+func mustEqual(t *rapid.T, what string, want, got any) {
+	if diff := cmp.Diff(want, got, cmp.AllowUnexported(View{}, List{}, page{}, Message{}),
+		cmpopts.EquateEmpty()); diff != "" {
+		t.Fatalf("%s: -want +got:\n%s", what, diff)
+	}
+}
+
+// TestListAgreesWithAMap: after any changes a list answers as a map does, and older lists are the same.
+func TestListAgreesWithAMap(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		list, model, edge := List{}, map[UID]Message{}, rapid.SampledFrom(edges)
+		for range 6 {
+			var ranges []Range
+			added := map[UID]Message{}
+			for _, uid := range rapid.SliceOfN(edge, 0, 4).Draw(t, "added") {
+				flags := rapid.SampledFrom([]Flags{"", Seen}).Draw(t, "flags")
+				added[uid] = Message{UID: uid, Size: 3, Flags: flags}
+				ranges = append(ranges, Range{First: uid, Last: uid})
+			}
+			if r := (Range{First: edge.Draw(t, "first"), Last: edge.Draw(t, "last")}); r.First <= r.Last {
+				ranges = append(ranges, r)
+			}
+			uids, old, oldModel := Union(ranges), list, maps.Clone(model)
+			outside := func(m Message) bool { return !uids.Has(m.UID) }
+			mustEqual(t, "pick", slices.DeleteFunc(byUID(model), outside), list.pick(uids))
+			maps.DeleteFunc(model, func(uid UID, _ Message) bool { return uids.Has(uid) })
+			maps.Copy(model, added)
+			list = list.Replace(uids, byUID(added))
+			checkList(t, list, byUID(model))
+			checkList(t, old, byUID(oldModel))
+			mustEqual(t, "Diff", differences(oldModel, model), slices.Collect(old.Diff(list)))
+		}
+	})
+}
+
+func checkList(t *rapid.T, l List, want []Message) {
+	mustEqual(t, "pages", ListOf(want), l)
+	mustEqual(t, "Slice", want, l.Slice())
+	mustEqual(t, "Len", len(want), l.Len())
+	for i, m := range l.All() {
+		mustEqual(t, "All and At", []Message{want[i], want[i]}, []Message{*m, *l.At(i)})
+	}
+	for _, uid := range edges {
+		below := len(slices.DeleteFunc(slices.Clone(want), func(m Message) bool { return m.UID >= uid }))
+		i, found := l.Find(uid)
+		mustEqual(t, "Find", []any{below, below < len(want) && want[below].UID == uid}, []any{i, found})
+	}
+}
+
+func differences(old, now map[UID]Message) (list []Difference) {
+	index := 0
+	for _, uid := range edges {
+		d := Difference{Index: index}
+		if m, ok := now[uid]; ok {
+			d.New = &m
+		}
+		if m, ok := old[uid]; ok {
+			d.Old, index = &m, index+1
+		}
+		if old[uid] != now[uid] {
+			list = append(list, d)
+		}
+	}
+	return list
+}
+
+// TestChangeCopiesOnlyItsPages: a new flag, an expunge and a new message copy one page each.
+func TestChangeCopiesOnlyItsPages(t *testing.T) {
+	before := large().view
+	v := tail{
+		{Stamp: 1<<50 + 1, record: record{Changed: UIDSet{{First: 7, Last: 7}}, Op: Replace, Flags: "work"}},
+		{Stamp: 1<<50 + 2, record: record{Expunged: UIDSet{{First: 5000, Last: 5000}}}},
+		{Stamp: 1<<50 + 3, First: 100_001, last: 100_001, record: record{Entries: []entry{{Size: 1}}}},
+	}.replay(before)
+	copied := 0
+	for i, p := range v.Messages.pages {
+		if &p.messages[0] != &before.Messages.pages[i].messages[0] {
+			copied++
+		}
+	}
+	got := []any{copied, v.Messages.Len(), v.Unseen, v.Bytes, v.Keywords}
+	if diff := cmp.Diff([]any{3, 100_000, 2, int64(99_999<<14 + 1), []string{"work"}}, got); diff != "" {
+		t.Error(diff)
+	}
+}
