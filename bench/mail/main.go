@@ -50,7 +50,7 @@ func run() (err error) {
 	flag.IntVar(&p.messages, "messages", 100_000, "of the large mailbox")
 	flag.IntVar(&p.mailboxes, "mailboxes", 100, "that are listed")
 	flag.IntVar(&p.connections, "connections", 200, "that idle")
-	flag.IntVar(&p.samples, "n", 15, "samples of each latency")
+	flag.IntVar(&p.samples, "n", 31, "samples of each latency")
 	flag.DurationVar(&p.load, "time", 5*time.Second, "of deliveries at full speed")
 	flag.StringVar(&p.only, "only", "", "make only the measurements whose names contain this")
 	setups := flag.String("setups", "dovecot,one,three,sites", "what to measure, with commas")

@@ -100,21 +100,8 @@ func (b *bench) selectAndStore(ctx context.Context) error {
 		return err
 	}
 	name, exists := fmt.Sprintf("SELECT of %d messages", b.messages), fmt.Sprintf("* %d EXISTS", b.messages)
-	selectLarge := func(int) (time.Duration, error) {
-		c, err := b.login(false, user(0))
-		if err != nil {
-			return 0, err
-		}
-		defer c.Close()
-		return timed(c, "SELECT large", exists, 1)
-	}
-	err := b.latency(row{name + ", cold, ms", "50", "500"}, coldSamples, func(int) (time.Duration, error) {
-		if err := b.forget(ctx); err != nil {
-			return 0, err
-		}
-		return selectLarge(0)
-	})
-	if err != nil {
+	selectLarge := func(c *client.IMAP) (time.Duration, error) { return timed(c, "SELECT large", exists, 1) }
+	if err := b.cold(ctx, row{name + ", cold, ms", "50", "500"}, selectLarge); err != nil {
 		return err
 	}
 	c, err := b.login(false, user(0), "SELECT large")
@@ -122,7 +109,8 @@ func (b *bench) selectAndStore(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	if err := b.latency(row{name + ", warm, ms", "2", "110"}, b.samples, selectLarge); err != nil {
+	warm := func(int) (time.Duration, error) { return b.inNewSession(selectLarge) }
+	if err := b.latency(row{name + ", warm, ms", "2", "110"}, b.samples, warm); err != nil {
 		return err
 	}
 	return b.store(c, b.messages/10)
@@ -154,18 +142,41 @@ func (b *bench) list(ctx context.Context) error {
 	err = b.inSessions(b.mailboxes, func(c *client.IMAP, i int) error {
 		return c.Append(fmt.Sprint("list/", i), message(i))
 	})
-	if err := errors.Join(err, c.Close(), b.forget(ctx)); err != nil {
+	if err := errors.Join(err, c.Close()); err != nil {
+		return err
+	}
+	name := fmt.Sprintf("LIST with STATUS of %d mailboxes", b.mailboxes)
+	list := func(c *client.IMAP) (time.Duration, error) {
+		const command = `LIST "" "list/*" RETURN (STATUS (MESSAGES UNSEEN UIDNEXT))`
+		return timed(c, command, "MESSAGES 1", b.mailboxes)
+	}
+	if err := b.cold(ctx, row{name + ", cold, ms", "20", "250"}, list); err != nil {
 		return err
 	}
 	if c, err = b.login(false, user(0)); err != nil {
 		return err
 	}
 	defer c.Close()
-	name := fmt.Sprintf("LIST with STATUS of %d mailboxes", b.mailboxes)
-	list := func(int) (time.Duration, error) {
-		const command = `LIST "" "list/*" RETURN (STATUS (MESSAGES UNSEEN UIDNEXT))`
-		return timed(c, command, "MESSAGES 1", b.mailboxes)
+	return b.latency(row{name + ", warm, ms", "20", "250"}, b.samples,
+		func(int) (time.Duration, error) { return list(c) })
+}
+
+// inNewSession measures the first command after a login.
+func (b *bench) inNewSession(command func(*client.IMAP) (time.Duration, error)) (time.Duration, error) {
+	c, err := b.login(false, user(0))
+	if err != nil {
+		return 0, err
 	}
-	return errors.Join(b.latency(row{name + ", cold, ms", "20", "250"}, 1, list),
-		b.latency(row{name + ", warm, ms", "20", "250"}, b.samples, list))
+	defer c.Close()
+	return command(c)
+}
+
+// cold adds the row of a command at a node that was just restarted.
+func (b *bench) cold(ctx context.Context, r row, command func(*client.IMAP) (time.Duration, error)) error {
+	return b.latency(r, coldSamples, func(int) (time.Duration, error) {
+		if err := b.forget(ctx); err != nil {
+			return 0, err
+		}
+		return b.inNewSession(command)
+	})
 }

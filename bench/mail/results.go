@@ -35,7 +35,7 @@ three sites that are 100 ms apart (netsim/wan). All processes and the clients ru
 is at its node's site. IMAP has TLS. Messages have 16 KiB. Times are the median, and in parentheses the
 greatest, of %d samples.
 
-* *Cold* is the first command after a login at a node that was just restarted: %d samples, or one of LIST.
+* *Cold* is the first command after a login at a node that was just restarted: %d samples.
   Dovecot has a new process then, and its files in the page cache. *Warm* SELECT: another session has the
   mailbox open.
 * The large mailbox is made of copies of 100 messages. STORE is silent.

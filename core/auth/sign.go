@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Signer signs requests as a client. All fields but PathTwice must be set.
+// Signer signs requests as a client. With a Key, all fields but PathTwice must be set.
 type Signer struct {
 	Key       KeyID
 	Secret    Secret
@@ -29,7 +29,7 @@ func PayloadHash(m Mode, sum [32]byte) string {
 
 // Sign sets X-Amz-Date, X-Amz-Content-Sha256 and Authorization in r.Header, which must not be nil. Payload is
 // from [PayloadHash]. The signature covers Host, Date, Range, all Content-* but the length, and all x-amz-*
-// headers.
+// headers. Without a Key the request stays anonymous: it gets no Authorization.
 //
 // The result signs the chunks of the body when payload announces signed chunks, else it is nil. Errors:
 // ErrMalformedURI for a path or query with a bad escape.
@@ -37,6 +37,9 @@ func (s *Signer) Sign(r *Request, now time.Time, payload string) (*ChunkSigner, 
 	c := s.claim(now, payload)
 	r.Header["X-Amz-Date"] = []string{c.stamp}
 	r.Header["X-Amz-Content-Sha256"] = []string{payload}
+	if s.Key == "" {
+		return nil, nil
+	}
 	c.signed = signable(r)
 	var err error
 	if c.params, err = parseQuery(r.Query); err != nil {

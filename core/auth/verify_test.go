@@ -257,6 +257,17 @@ func TestAnonymous(t *testing.T) {
 	}
 }
 
+func TestSignerWithoutKeyIsAnonymous(t *testing.T) {
+	r := &Request{Method: "GET", Path: "/b/k", Host: docHost, Header: map[string][]string{}}
+	if _, err := new(Signer).Sign(r, docTime, emptySHA256); err != nil {
+		t.Fatal(err)
+	}
+	v, err := docVerifier().Verify(r, docTime, nil)
+	if err != nil || v.Mechanism != Anonymous || v.Payload.Mode != Hashed {
+		t.Errorf("%+v, %v", v, err)
+	}
+}
+
 func TestLookupFailureIsNoRefusal(t *testing.T) {
 	cause := errors.New("no quorum")
 	_, err := docVerifier().Verify(signed(t), docTime, func(KeyID) ([]Secret, error) { return nil, cause })

@@ -175,13 +175,8 @@ func (p page) replace(uids UIDSet, with []Message) page {
 	if len(with) == 0 && !uids.meets(p.messages[0].UID, p.messages[len(p.messages)-1].UID) {
 		return p
 	}
-	kept := make([]Message, 0, pageUIDs)
-	for i := range p.messages {
-		if !uids.Has(p.messages[i].UID) {
-			kept = append(kept, p.messages[i])
-		}
-	}
-	messages := slices.Concat(kept, with)
+	kept := slices.DeleteFunc(slices.Clone(p.messages), func(m Message) bool { return uids.Has(m.UID) })
+	messages := append(kept, with...)
 	if len(kept) > 0 && len(with) > 0 && with[0].UID < kept[len(kept)-1].UID {
 		sortByUID(messages)
 	}

@@ -37,7 +37,7 @@ type Bucket struct {
 	Endpoint string // http://host or https://host, with a port if it is another one
 	Name     string
 	Region   string // empty: us-east-1
-	Key      string // of access
+	Key      string // of access; empty: requests are not signed
 	Secret   string
 	// NoReadThrough asks a granary to answer without the source of an import.
 	NoReadThrough bool

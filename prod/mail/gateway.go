@@ -34,11 +34,9 @@ type Gateway struct {
 // Through returns the configuration of a store whose requests go to a Gateway. way is the Gateway, or leads
 // to one.
 func Through(env rt.Env, way outbound.Client) mail.Config {
-	const replaced = "gateway" // the Gateway signs again
-	return mail.Config{Vault: NewVault(env),
-		K2V: client.Client{HTTP: way, Endpoint: "http://" + k2v.Service, Region: replaced, Key: replaced,
-			Secret: replaced, Now: env.Wall},
-		S3: s3client.Bucket{Env: env, HTTP: way, Endpoint: "http://s3", Key: replaced, Secret: replaced}}
+	return mail.Config{Vault: NewVault(env), // no key: the Gateway signs
+		K2V: client.Client{HTTP: way, Endpoint: "http://" + k2v.Service, Now: env.Wall},
+		S3:  s3client.Bucket{Env: env, HTTP: way, Endpoint: "http://s3"}}
 }
 
 // CreateKey creates the access key of mail, unless it exists. A lock of the cluster lets one node do that. If
@@ -90,7 +88,7 @@ func (g *Gateway) Do(r *http.Request) (*http.Response, error) {
 	return answer, nil
 }
 
-// sign replaces the signature of a request.
+// sign signs a request, in place of any signature that it has.
 func (g *Gateway) sign(r *http.Request) error {
 	k, err := g.key(r.Context())
 	if err != nil {

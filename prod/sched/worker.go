@@ -1,6 +1,9 @@
 package sched
 
-import "sync"
+import (
+	"runtime"
+	"sync"
+)
 
 // idleMax bounds the goroutines that wait for a task.
 const idleMax = 128
@@ -17,12 +20,24 @@ func (e *Env) Spawn(_ string, f func()) {
 }
 
 func (e *Env) work(f func()) {
+	growStack(false)
 	next := make(chan func(), 1)
 	for ; f != nil; f = <-next {
 		e.run(f)
 		if !e.idle.push(next) {
 			return
 		}
+	}
+}
+
+// growStack makes the stack 16 KiB at once, while it is empty. Growing in steps, deep in a request, took a
+// quarter of the CPU of a burst of requests. The frame is never used, so it touches no memory.
+//
+//go:noinline
+func growStack(use bool) {
+	if use {
+		var frame [12 << 10]byte
+		runtime.KeepAlive(&frame)
 	}
 }
 

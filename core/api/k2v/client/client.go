@@ -26,7 +26,8 @@ type Doer interface {
 // answerMax bounds an answer, in bytes.
 const answerMax = 256 << 20
 
-// Client makes requests about one bucket. All fields but Now must be set. Safe for concurrent use if HTTP is.
+// Client makes requests about one bucket. All fields must be set; but without Key, Secret and Region it does
+// not sign, and HTTP must. Safe for concurrent use if HTTP is.
 type Client struct {
 	HTTP     Doer
 	Endpoint string // as a URL: http://127.0.0.1:3904
