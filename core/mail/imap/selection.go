@@ -96,8 +96,8 @@ type difference struct {
 
 // change is a message whose flags or ModSeq changed.
 type change struct {
-	index int // after the expunges
-	old   mail.Flags
+	index    int // after the expunges
+	old, now *mail.Message
 }
 
 // compare returns the difference to a view. With keepNumbers, expunged messages stay.
@@ -111,7 +111,7 @@ func (b *selection) compare(v *mail.View, keepNumbers bool) (d difference) {
 		case c.Old == nil:
 			d.added = true
 		case c.New != nil:
-			d.changed = append(d.changed, change{c.Index - len(d.expunged), c.Old.Flags})
+			d.changed = append(d.changed, change{c.Index - len(d.expunged), c.Old, c.New})
 		case keepNumbers:
 			kept, d.withheld = append(kept, *c.Old), true
 		default:
@@ -177,7 +177,7 @@ func (s *session) update(v *mail.View, keepNumbers bool, handled func(change) bo
 		s.out.line("* %d EXISTS", b.messages.Len())
 	}
 	for _, c := range d.changed {
-		visible := s.enabled.has(condStore) || c.old != b.messages.At(c.index).Flags
+		visible := s.enabled.has(condStore) || c.old.Flags != c.now.Flags
 		if (handled == nil || !handled(c)) && visible {
 			s.tellFlags(c.index, true)
 		}
@@ -186,7 +186,7 @@ func (s *session) update(v *mail.View, keepNumbers bool, handled func(change) bo
 
 // updateInPlace is update that keeps all indexes valid. The caller tells the flags of some messages itself.
 func (s *session) updateInPlace(v *mail.View, own mail.UIDSet) {
-	s.update(v, true, func(c change) bool { return own.Has(s.box.messages.At(c.index).UID) })
+	s.update(v, true, func(c change) bool { return own.Has(c.now.UID) })
 }
 
 func (s *session) tellExpunged(indexes []int) {

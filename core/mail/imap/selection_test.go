@@ -36,7 +36,7 @@ func TestCompareAgreesWithLookUps(t *testing.T) {
 			switch at, found := v.Messages.Find(old.UID); {
 			case found:
 				if now[at].ModSeq != old.ModSeq {
-					want.changed = append(want.changed, change{index: len(messages)})
+					want.changed = append(want.changed, change{len(messages), &old, &now[at]})
 				}
 				messages = append(messages, now[at])
 			case keepNumbers:

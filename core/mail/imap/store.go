@@ -53,9 +53,9 @@ func (c *store) run(s *session) error {
 	}
 	var from, to mail.Flags = "", mail.Flags("").Apply(c.op, c.flags) // Neighbours have the same flags.
 	s.update(v, s.command.keepNumbers, func(ch change) bool {
-		m := b.messages.At(ch.index)
-		if ch.old != from {
-			from, to = ch.old, ch.old.Apply(c.op, c.flags)
+		m := ch.now
+		if old := ch.old.Flags; old != from {
+			from, to = old, old.Apply(c.op, c.flags)
 		}
 		if !c.silent || !uids.Has(m.UID) {
 			return false
