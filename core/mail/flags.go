@@ -74,10 +74,10 @@ func (f Flags) Apply(op Op, with Flags) Flags {
 	return with
 }
 
-// appendKeywords appends the names that are not IMAP's own flags, unless the list has them.
-func (f Flags) appendKeywords(list []string) []string {
+// keywords returns the names that are not IMAP's own flags.
+func (f Flags) keywords() (list []string) {
 	for name := range strings.FieldsSeq(string(f)) {
-		if !slices.Contains(systemFlags, name) && !slices.Contains(list, name) {
+		if !slices.Contains(systemFlags, name) {
 			list = append(list, name)
 		}
 	}

@@ -22,7 +22,7 @@ type page struct {
 	start    int // the index of the first message in the list
 	bytes    int64
 	unseen   int
-	keywords []string // in any order
+	keywords []string
 }
 
 func pageOf(messages []Message) page {
@@ -32,13 +32,20 @@ func pageOf(messages []Message) page {
 		m := &messages[i]
 		if m.Flags != last {
 			last, seen = m.Flags, m.Flags.Has(Seen)
-			p.keywords = last.appendKeywords(p.keywords)
+			p.keywords = append(p.keywords, last.keywords()...)
 		}
 		if p.bytes += int64(m.Size); !seen {
 			p.unseen++
 		}
 	}
+	p.keywords = distinct(p.keywords)
 	return p
+}
+
+// distinct sorts names, and returns a copy that has each once.
+func distinct(names []string) []string {
+	slices.Sort(names)
+	return slices.Clone(slices.Compact(names))
 }
 
 // pageNumber returns the number of the page of the first message; without one, a number above all pages.
@@ -121,6 +128,15 @@ func (l List) All() iter.Seq2[int, *Message] {
 			}
 		}
 	}
+}
+
+// keywords returns the keywords of all messages.
+func (l List) keywords() Flags {
+	var names []string
+	for _, p := range l.pages {
+		names = append(names, p.keywords...)
+	}
+	return FlagsOf(distinct(names)...)
 }
 
 // Slice returns a copy of the messages.

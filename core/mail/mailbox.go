@@ -267,7 +267,7 @@ func (m *Mailbox) Wait(ctx context.Context, seen *View) (*View, error) {
 
 // checkKeywords returns ErrLimit if a mailbox would have too many keywords with some flags, as far as known.
 func (a *Account) checkKeywords(id MailboxID, flags Flags) error {
-	names := flags.appendKeywords(nil)
+	names := flags.keywords()
 	if slices.ContainsFunc(names, func(name string) bool { return len(name) > keywordMax }) {
 		return fmt.Errorf("%w: a keyword has at most %d bytes", ErrLimit, keywordMax)
 	} else if len(names) == 0 {

@@ -82,16 +82,8 @@ func (v *View) stored() []Message { return append(v.Messages.Slice(), v.expunged
 
 // count sets Keywords, Bytes and Unseen.
 func (v *View) count() {
-	var names []string
-	known := map[string]bool{}
-	v.Bytes, v.Unseen = 0, 0
+	v.Keywords, v.Bytes, v.Unseen = v.Messages.keywords().List(), 0, 0
 	for _, p := range v.Messages.pages {
 		v.Bytes, v.Unseen = v.Bytes+p.bytes, v.Unseen+p.unseen
-		for _, name := range p.keywords {
-			if !known[name] {
-				known[name], names = true, append(names, name)
-			}
-		}
 	}
-	v.Keywords = FlagsOf(names...).List()
 }
