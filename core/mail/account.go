@@ -222,7 +222,7 @@ func (a *Account) checkRoom(ctx context.Context, id MailboxID, n int) error {
 	return err
 }
 
-// Copy is Append for messages of an open mailbox, by UID. It copies no bytes. Errors: also ErrNoMessage.
+// Copy is Append for messages of an open mailbox. It copies no bytes. Errors: also ErrNoMessage.
 func (a *Account) Copy(ctx context.Context, name string, list []Message) (Info, []UID, error) {
 	size := int64(0)
 	for _, m := range list {
@@ -252,8 +252,7 @@ func (a *Account) copy(ctx context.Context, name string, list []Message) (info I
 		return info, nil, err
 	}
 	info, err = a.resolve(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {
-		err := cmp.Or(a.checkKeywords(id, ListOf(list).keywords()), a.checkRoom(ctx, id, len(list)))
-		if err != nil {
+		if err := a.checkRoom(ctx, id, len(list)); err != nil {
 			return cmp.Or(confirm(ctx), err)
 		}
 		uids, err = a.appender(id).add(ctx, entriesOf(list), confirm)

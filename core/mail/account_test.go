@@ -220,9 +220,6 @@ func TestLimits(t *testing.T) {
 		must(inbox.Store(s.ctx, uids(1, 9), mail.Add, mail.FlagsOf(names...)))
 		_, err = inbox.Store(s.ctx, uids(1, 9), mail.Add, "more")
 		s.refused("keywords", err, mail.ErrLimit)
-		second(a.Append(s.ctx, "Sent", mail.NewMessage{Bytes: []byte("4"), Flags: "more"}))
-		_, _, err = a.Copy(s.ctx, mail.Inbox, s.open(a, "Sent").View().Messages.Slice())
-		s.refused("keywords of a copy", err, mail.ErrLimit)
 	})
 }
 

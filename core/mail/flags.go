@@ -75,11 +75,6 @@ func (f Flags) Apply(op Op, with Flags) Flags {
 }
 
 // keywords returns the names that are not IMAP's own flags.
-func (f Flags) keywords() (list []string) {
-	for name := range strings.FieldsSeq(string(f)) {
-		if !slices.Contains(systemFlags, name) {
-			list = append(list, name)
-		}
-	}
-	return list
+func (f Flags) keywords() []string {
+	return slices.DeleteFunc(f.List(), func(name string) bool { return slices.Contains(systemFlags, name) })
 }

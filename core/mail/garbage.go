@@ -176,9 +176,9 @@ func (a *Account) Restore(ctx context.Context, since time.Time) (n int, err erro
 				n++
 			}
 		}
-		for _, m := range v.expunged.Slice() {
+		for _, m := range v.expunged.All() {
 			if m.ModSeq >= max(stampAt(since), last[m.Blob].msg.ModSeq) {
-				last[m.Blob] = place{i, m}
+				last[m.Blob] = place{i, *m}
 			}
 		}
 	}

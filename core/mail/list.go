@@ -22,30 +22,26 @@ type page struct {
 	start    int // the index of the first message in the list
 	bytes    int64
 	unseen   int
-	keywords []string
+	flags    []Flags // that messages have, each once
 }
 
 func pageOf(messages []Message) page {
 	p := page{messages: messages}
-	last, seen := Flags(""), false
+	seen, last, isSeen := map[Flags]bool{"": false}, Flags(""), false
 	for i := range messages {
 		m := &messages[i]
-		if m.Flags != last {
-			last, seen = m.Flags, m.Flags.Has(Seen)
-			p.keywords = append(p.keywords, last.keywords()...)
+		if known := false; m.Flags != last {
+			last = m.Flags
+			if isSeen, known = seen[last]; !known {
+				isSeen, p.flags = last.Has(Seen), append(p.flags, last)
+				seen[last] = isSeen
+			}
 		}
-		if p.bytes += int64(m.Size); !seen {
+		if p.bytes += int64(m.Size); !isSeen {
 			p.unseen++
 		}
 	}
-	p.keywords = distinct(p.keywords)
 	return p
-}
-
-// distinct sorts names, and returns a copy that has each once.
-func distinct(names []string) []string {
-	slices.Sort(names)
-	return slices.Clone(slices.Compact(names))
 }
 
 // pageNumber returns the number of the page of the first message; without one, a number above all pages.
@@ -130,15 +126,6 @@ func (l List) All() iter.Seq2[int, *Message] {
 	}
 }
 
-// keywords returns the keywords of all messages.
-func (l List) keywords() Flags {
-	var names []string
-	for _, p := range l.pages {
-		names = append(names, p.keywords...)
-	}
-	return FlagsOf(distinct(names)...)
-}
-
 // Slice returns a copy of the messages.
 func (l List) Slice() []Message { return l.pick(UIDSet{{Last: math.MaxUint32}}) }
 
@@ -195,6 +182,9 @@ func (p page) replace(uids UIDSet, with []Message) page {
 	messages := append(kept, with...)
 	if len(kept) > 0 && len(with) > 0 && with[0].UID < kept[len(kept)-1].UID {
 		sortByUID(messages)
+	}
+	if len(messages) < cap(messages)/2 {
+		messages = slices.Clone(messages) // frees the room of those that have gone
 	}
 	return pageOf(messages)
 }

@@ -58,6 +58,9 @@ func TestListAgreesWithAMap(t *testing.T) {
 
 func checkList(t *rapid.T, l List, want []Message) {
 	mustEqual(t, "pages", ListOf(want), l)
+	for _, p := range l.pages {
+		mustEqual(t, "a page wastes memory", false, cap(p.messages) > 2*len(p.messages)+1)
+	}
 	mustEqual(t, "Slice", want, l.Slice())
 	mustEqual(t, "Len", len(want), l.Len())
 	for i, m := range l.All() {

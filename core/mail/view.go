@@ -82,8 +82,16 @@ func (v *View) stored() []Message { return append(v.Messages.Slice(), v.expunged
 
 // count sets Keywords, Bytes and Unseen.
 func (v *View) count() {
-	v.Keywords, v.Bytes, v.Unseen = v.Messages.keywords().List(), 0, 0
+	var names []string
+	known := map[Flags]bool{}
+	v.Bytes, v.Unseen = 0, 0
 	for _, p := range v.Messages.pages {
 		v.Bytes, v.Unseen = v.Bytes+p.bytes, v.Unseen+p.unseen
+		for _, f := range p.flags {
+			if !known[f] {
+				known[f], names = true, append(names, f.List()...)
+			}
+		}
 	}
+	v.Keywords = FlagsOf(names...).keywords()
 }

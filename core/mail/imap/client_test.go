@@ -70,6 +70,7 @@ type client struct {
 	ended    bool // Serve has returned
 	err      error
 	stop     func() // ends the context of Serve
+	onWrite  func() // is called once, before the next write
 
 	secure, canTLS bool
 	largestWrite   int
@@ -142,6 +143,10 @@ func (c *client) Read(ctx context.Context, p []byte) (int, error) {
 }
 
 func (c *client) Write(ctx context.Context, p []byte) error {
+	if f := c.onWrite; f != nil {
+		c.onWrite = nil
+		f()
+	}
 	if c.stalled {
 		return c.env.NewWaiter().Park(ctx)
 	}

@@ -137,6 +137,9 @@ func (f *fetch) stream(s *session, indexes []int) (first error) {
 			return err
 		}
 		for len(list) > 0 {
+			if err := s.checkPassword(); err != nil {
+				return err
+			}
 			n := f.readAhead(s, list)
 			for i := range n {
 				err := list[i].err

@@ -72,6 +72,28 @@ func TestRoundTripsDoNotGrowWithMessages(t *testing.T) {
 	})
 }
 
+// TestRemovedPasswordEndsAFetch: a command that is running does not read on for a stolen password.
+func TestRemovedPasswordEndsAFetch(t *testing.T) {
+	c := newCluster(t)
+	c.do(t, func(ctx context.Context) {
+		a := c.login(ctx, 0)
+		a.ask("APPEND INBOX " + literal("Subject: s\r\n\r\n"+strings.Repeat("a line\r\n", 1000)))
+		a.ask("SELECT INBOX")
+		for range 8 {
+			a.ask("COPY 1:* INBOX")
+		}
+		a.onWrite = func() {
+			if err := (&story{cluster: c}).setPassword(ctx, "another one"); err != nil {
+				t.Error(err)
+			}
+		}
+		got := a.ask("FETCH 1:* BODY.PEEK[]")
+		if wantEnd(t, got, "* BYE [EXPIRED]"); strings.Contains(got, "* 100 FETCH") || !a.ended {
+			t.Errorf("%d messages were sent; ended: %v", strings.Count(got, " FETCH ("), a.ended)
+		}
+	})
+}
+
 // faulty is an S3 endpoint that fails after some requests.
 type faulty struct {
 	outbound.Client
