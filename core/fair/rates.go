@@ -65,6 +65,21 @@ func (r *Rates) Identify(ctx context.Context, credential string) (context.Contex
 	return With(ctx, c), r.Admit(credential)
 }
 
+type counted struct{}
+
+// Counted returns a context for the parts of a request that Enter has counted.
+func Counted(ctx context.Context) context.Context { return context.WithValue(ctx, counted{}, true) }
+
+// Enter counts a request by the address of its client, unless ctx is Counted.
+//
+// Errors: *TooFast.
+func (r *Rates) Enter(ctx context.Context) error {
+	if ctx.Value(counted{}) != nil {
+		return nil
+	}
+	return r.Admit(Of(ctx).Address)
+}
+
 // Admit counts a request of the client with a name.
 //
 // Errors: *TooFast.

@@ -244,7 +244,7 @@ func (n *Node) compose(c Config) error {
 		Audit: c.Audit, Outbound: c.Outbound}
 	n.s3 = s3.New(n.s3Config)
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, Objects: n.objects, S3: n.s3,
-		Domains: c.Sites})
+		Domains: c.Sites, Rates: c.Rates, Audit: c.Audit})
 	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Region: c.Region,
 		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit}
 	n.k2v = k2vapi.New(n.k2vConfig)

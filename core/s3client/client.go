@@ -29,8 +29,7 @@ const (
 	speedMin   = 64 << 10 // bytes per second
 )
 
-// Bucket is a bucket of another store. All fields but Region and NoReadThrough are needed. Safe for
-// concurrent use.
+// Bucket is a bucket of another store. The fields up to Name are needed. Safe for concurrent use.
 type Bucket struct {
 	Env      rt.Env // its wall clock signs, and its tasks wait
 	HTTP     outbound.Client

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -69,6 +70,26 @@ func TestConformance(t *testing.T) {
 				return place{path: filepath.Join(dir, fmt.Sprint(n)), opts: opts}
 			})
 		})
+	}
+}
+
+// TestEncryptedLog: the log shows a value only if there is no key. Close would remove it.
+func TestEncryptedLog(t *testing.T) {
+	for _, key := range []*encryption.Key{nil, encryption.New([]byte("a key of a test, of thirty-two b"))} {
+		opts, folder := fast(), t.TempDir()
+		opts.Encryption = key
+		s, _ := open(t, filepath.Join(folder, "kv"), opts)
+		if err := put(s, "a", "the first value"); err != nil {
+			t.Fatal(err)
+		}
+		logs, _ := filepath.Glob(filepath.Join(folder, "kv?*"))
+		shown := slices.ContainsFunc(logs, func(path string) bool {
+			raw, _ := os.ReadFile(path)
+			return bytes.Contains(raw, []byte("value"))
+		})
+		if shown != (key == nil) {
+			t.Errorf("encrypted: %v; %v show the value: %v", key != nil, logs, shown)
+		}
 	}
 }
 

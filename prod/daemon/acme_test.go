@@ -20,6 +20,7 @@ import (
 	"github.com/letsencrypt/pebble/v2/va"
 	"github.com/letsencrypt/pebble/v2/wfe"
 	"github.com/miekg/dns"
+	"golang.org/x/net/http2"
 
 	"granary/core/website"
 	"granary/prod/config"
@@ -116,6 +117,10 @@ func TestACME(t *testing.T) {
 		state := c.(*tls.Conn).ConnectionState()
 		if state.NegotiatedProtocol != "h2" {
 			t.Errorf("%s is served by %q", host, state.NegotiatedProtocol)
+		} else if first, err := http2.NewFramer(c, c).ReadFrame(); err != nil {
+			return "", err
+		} else if size, _ := first.(*http2.SettingsFrame).Value(http2.SettingMaxFrameSize); size != 16<<10 {
+			t.Errorf("a connection may keep a frame of %d bytes", size)
 		}
 		return state.PeerCertificates[0].SerialNumber.String(), nil
 	}

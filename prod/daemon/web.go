@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/fair"
 	"granary/prod/acme"
 	"granary/prod/config"
 )
@@ -33,8 +34,12 @@ func (d *Daemon) serveWeb() {
 	if d.listeners.web == nil {
 		return
 	}
-	s := d.server("web", d.node.Web(), d.opts.Config.S3)
+	streams := fair.NewSemaphore(d.env, int64(d.opts.Config.S3.ConnectionsMax))
+	s := d.server("web", boundStreams(d.node.Web(), streams), d.opts.Config.S3)
 	s.Protocols.SetHTTP2(true)
+	// Go's defaults let each connection hold 2 MiB. A site takes no bodies.
+	s.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: 100, MaxReadFrameSize: 16 << 10,
+		MaxReceiveBufferPerConnection: 64 << 10}
 	d.serveAt(d.listeners.web, s)
 	if d.listeners.http != nil {
 		var h http.Handler = http.HandlerFunc(d.toTLS)
@@ -45,6 +50,21 @@ func (d *Daemon) serveWeb() {
 		limits.PlainHTTP = true
 		d.serveAt(d.listeners.http, d.server("web", h, limits))
 	}
+}
+
+// boundStreams lets each request by HTTP/2 take a place, since one connection carries many. A request
+// without one is reset: an answer would wait for a client that does not read.
+func boundStreams(next http.Handler, places *fair.Semaphore) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ProtoMajor == 2 {
+			client := fair.Of(fair.Arrived(r))
+			if !places.TryShare(client, 1) {
+				panic(http.ErrAbortHandler)
+			}
+			defer places.Release(client, 1)
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // acmeTimeout is how long a client may wait for the first certificate of a name.

@@ -1,9 +1,15 @@
 package daemon
 
 import (
+	"maps"
 	"net"
+	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"granary/core/fair"
+	"granary/core/rt"
+	"granary/prod/sched"
 )
 
 // TestToTLS: a browser without TLS is redirected to the same page at the TLS port, whatever host it asked
@@ -24,5 +30,36 @@ func TestToTLS(t *testing.T) {
 		if got := w.Header().Get("Location"); got != "https://"+want+":"+port+"/a%20b?x=1" {
 			t.Errorf("%s: %d to %s", host, w.Code, got)
 		}
+	}
+}
+
+// TestStreamsAreBounded: an address gets half of the places for requests by HTTP/2. Its next one is reset,
+// and another address is served.
+func TestStreamsAreBounded(t *testing.T) {
+	var h http.Handler
+	served := map[string]int{}
+	ask := func(from string) {
+		defer func() {
+			if v := recover(); v != nil && v != http.ErrAbortHandler {
+				panic(v)
+			}
+		}()
+		r := httptest.NewRequest("GET", "/", nil)
+		r.ProtoMajor, r.RemoteAddr = 2, from+":1"
+		h.ServeHTTP(httptest.NewRecorder(), r)
+	}
+	next := []string{"192.0.2.1", "192.0.2.2"}
+	h = boundStreams(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if served[r.RemoteAddr]++; served[r.RemoteAddr] < 20 && r.RemoteAddr == next[0]+":1" {
+			ask(next[0]) // while this request goes on
+		}
+		if served[next[1]+":1"] == 0 {
+			ask(next[1])
+		}
+	}), fair.NewSemaphore(sched.New(rt.NodeID{}, sched.Options{}), 8))
+	ask(next[0])
+	ask(next[0]) // all places are free again
+	if want := map[string]int{"192.0.2.1:1": 8, "192.0.2.2:1": 1}; !maps.Equal(served, want) {
+		t.Errorf("served %v, want %v", served, want)
 	}
 }

@@ -135,6 +135,14 @@ func TestRule5(t *testing.T) {
 	text := "From: =?koi8-r?b?4czJ08E=?= <info@example.org>\r\n\r\ntext\r\n"
 	s.send("info@example.org", bob, text, 250)
 	r.wantInbox(bob, delivered("info@example.org", bob, "by test with ESMTPA", text))
+
+	s.say("MAIL FROM:<"+alice+">", 250)
+	s.say("RCPT TO:<"+bob+">", 250)
+	account := must(r.store.Login(t.Context(), alice, password))
+	defer account.Close()
+	must(account.Rekey(t.Context(), "another password"))
+	s.say("DATA", 354)
+	s.say(text+".", 530) // the password has ended since MAIL
 }
 
 // relay is an SMTP server with one login, which knows no nobody.

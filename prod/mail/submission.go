@@ -103,10 +103,18 @@ func (l *saslLogin) Next(response []byte) (challenge []byte, done bool, err erro
 	return []byte("Password:"), false, nil
 }
 
-// Mail implements smtp.Session. The sender is empty in receipts.
-func (u *submission) Mail(from string, o *smtp.MailOptions) error {
+// checkLogin refuses a client without a login, or whose password was removed since.
+func (u *submission) checkLogin() error {
 	if u.account == nil || !u.account.Valid(u.password) {
 		return refusal(530, 7, 0, "log in first")
+	}
+	return nil
+}
+
+// Mail implements smtp.Session. The sender is empty in receipts.
+func (u *submission) Mail(from string, o *smtp.MailOptions) error {
+	if err := u.checkLogin(); err != nil {
+		return err
 	}
 	err := u.server.ask(func(ctx context.Context) error {
 		if from != "" {
@@ -148,7 +156,7 @@ func (u *submission) Data(r io.Reader) error {
 	s, e := u.server, u.local.envelope()
 	client := fair.Client{Credential: u.account.Address()}
 	return s.reply(s.receive(client, r, func(ctx context.Context, message []byte) error {
-		if err := u.checkAuthors(ctx, message); err != nil {
+		if err := cmp.Or(u.checkLogin(), u.checkAuthors(ctx, message)); err != nil {
 			return err
 		}
 		if u.relay.Relay != nil {

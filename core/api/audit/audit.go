@@ -5,7 +5,7 @@ import "granary/core/auth"
 
 // Entry is one request.
 type Entry struct {
-	API       string `json:"api"`                // s3, k2v, admin, imap or submission
+	API       string `json:"api"`                // s3, k2v, web, admin, imap or submission
 	From      string `json:"from"`               // address and port of the client; @ for the socket
 	Key       string `json:"key,omitempty"`      // an access key, a token's name, a mail address; or none
 	Verified  bool   `json:"verified"`           // the signature or token was right; else Key is only claimed

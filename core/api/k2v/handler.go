@@ -177,7 +177,7 @@ func (c *call) serve() error {
 	if err != nil {
 		return err
 	}
-	if err := c.Rates.Admit(fair.Of(c.ctx).Address); err != nil {
+	if err := c.Rates.Enter(c.ctx); err != nil {
 		return err
 	}
 	if c.op == opPreflight {

@@ -199,7 +199,7 @@ func (c *call) serve() error {
 	if !preflight {
 		c.crossOrigin()
 	}
-	if err := c.h.rates.Admit(fair.Of(c.ctx).Address); err != nil {
+	if err := c.h.rates.Enter(c.ctx); err != nil {
 		return err
 	}
 	if preflight {

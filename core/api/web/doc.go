@@ -6,7 +6,7 @@
 //  1. The host of a request names the bucket: BUCKET.DOMAIN for one of the domains, else a bucket that is
 //     named like the host. It is served if it has a website configuration (package website).
 //  2. A site shows what an unsigned GetObject may read, and nothing else: every object comes from the S3
-//     endpoint, which knows nothing of the site. Ranges, conditions, checks and limits are the endpoint's.
+//     endpoint, which knows nothing of the site. Ranges, conditions and checks are the endpoint's.
 //  3. Credentials in a request are ignored.
 //  4. An object KEY.br, KEY.zst or KEY.gz is KEY compressed: a browser that accepts it gets it in place of a
 //     text. Its owner keeps the two alike.

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 
+	"granary/core/api/audit"
 	"granary/core/bucket"
+	"granary/core/fair"
 	"granary/core/object"
 	"granary/core/rt"
 	"granary/core/website"
@@ -25,7 +28,7 @@ type Objects interface {
 	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.Page, error)
 }
 
-// Config has the parts of a Handler. All but Domains must be set.
+// Config has the parts of a Handler. Those up to S3 must be set.
 type Config struct {
 	Env     rt.Env
 	Buckets Buckets
@@ -34,6 +37,10 @@ type Config struct {
 	S3 http.Handler
 	// Domains are the parents of buckets' host names, without ports.
 	Domains []string
+	// Rates are those of S3. A visit counts as one request, whatever it asks of S3.
+	Rates *fair.Rates
+	// Audit takes an entry for each visit that asked nothing of S3.
+	Audit audit.Sink
 }
 
 // Handler serves the web sites of all buckets. Safe for concurrent use.
@@ -50,12 +57,21 @@ type visit struct {
 	bucket bucket.Bucket
 	site   *website.Site
 	key    string // as in the path: that of a folder ends with a slash, or is empty
+	status int    // of an answer that is not from S3
+	asked  bool   // S3 was
 }
 
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	v := &visit{h: h, http: r, w: w}
+	ctx := fair.Arrived(r)
+	v := &visit{h: h, http: r.WithContext(fair.Counted(ctx)), w: w}
+	defer v.audit()
 	w.Header()["Server"] = []string{"granary"}
+	if fast, ok := errors.AsType[*fair.TooFast](h.Rates.Enter(ctx)); ok {
+		v.explain(refusal{Status: http.StatusServiceUnavailable, Code: "SlowDown",
+			Message: "Too many requests have come from your address.", Wait: strconv.Itoa(fast.RetryAfter())})
+		return
+	}
 	key, err := url.PathUnescape(strings.TrimPrefix(r.URL.EscapedPath(), "/"))
 	if err != nil {
 		v.explain(refusal{Status: http.StatusBadRequest, Code: "InvalidURI",
@@ -71,11 +87,26 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case http.MethodGet, http.MethodHead:
 		v.serve()
 	case http.MethodOptions:
-		h.S3.ServeHTTP(w, v.request(http.MethodOptions, v.key))
+		v.ask(w, v.request(http.MethodOptions, v.key))
 	default:
 		w.Header()["Allow"] = []string{"GET, HEAD, OPTIONS"}
 		v.explain(refusal{Status: http.StatusMethodNotAllowed, Code: "MethodNotAllowed",
 			Message: "A web site is read by GET and HEAD."})
+	}
+}
+
+// ask makes a request of the S3 endpoint.
+func (v *visit) ask(w http.ResponseWriter, r *http.Request) {
+	v.asked = true
+	v.h.S3.ServeHTTP(w, r)
+}
+
+// audit tells of the visit, unless the S3 endpoint has.
+func (v *visit) audit() {
+	if !v.asked && v.h.Audit != nil {
+		v.h.Audit(audit.Entry{API: "web", From: v.http.RemoteAddr, Operation: v.http.Method,
+			Bucket: v.h.bucketName(v.http.Host), Object: v.key, Status: v.status,
+			Error: v.w.Header().Get("X-Amz-Error-Code")})
 	}
 }
 
@@ -166,6 +197,7 @@ func (v *visit) leave(to website.Redirect) {
 	h := v.w.Header()
 	h["Location"] = []string{to.Location}
 	h["Content-Length"] = []string{"0"}
+	v.status = to.Status
 	v.w.WriteHeader(to.Status)
 }
 
@@ -178,9 +210,10 @@ func (v *visit) explain(r refusal) {
 		a := &answer{visit: v, status: r.Status}
 		request := v.request(v.http.Method, v.site.Error)
 		request.Header = http.Header{} // a whole document, without ranges and conditions
-		if v.h.S3.ServeHTTP(a, request); a.found() {
+		if v.ask(a, request); a.found() {
 			return
 		}
 	}
+	v.status = r.Status
 	r.write(v.w, v.http.Method)
 }

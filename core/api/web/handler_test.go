@@ -10,11 +10,14 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/audit"
 	"granary/core/bucket"
+	"granary/core/fair"
 	"granary/core/object"
 	"granary/core/quorum"
 	"granary/core/rt"
 	"granary/core/website"
+	"granary/sim/sched"
 )
 
 // shelf is a store with the objects of one bucket, which serves them as package s3 does.
@@ -23,6 +26,8 @@ type shelf struct {
 	objects map[string]string      // content by key
 	headers map[string]http.Header // kept with it
 	secret  map[string]bool        // keys that need a signature
+	rates   *fair.Rates
+	lists   int
 }
 
 func (s *shelf) Local(_ context.Context, name string) (bucket.Bucket, error) {
@@ -38,6 +43,7 @@ func (s *shelf) Local(_ context.Context, name string) (bucket.Bucket, error) {
 }
 
 func (s *shelf) List(_ context.Context, _ bucket.BucketID, q object.ListQuery) (p object.Page, _ error) {
+	s.lists++
 	for key := range s.objects {
 		if strings.HasPrefix(key, q.Prefix) {
 			p.Entries = append(p.Entries, object.Entry{Key: object.Key(key)})
@@ -51,6 +57,8 @@ func (s *shelf) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	data, ok := s.objects[key]
 	status, code := 0, ""
 	switch {
+	case s.rates.Enter(r.Context()) != nil:
+		status, code = 503, "SlowDown"
 	case r.Header.Get("Authorization") != "" || r.URL.RawQuery != "" || r.Host != "":
 		status, code = 400, "NotAnonymous"
 	case s.secret[key]:
@@ -206,6 +214,32 @@ func TestPlainErrors(t *testing.T) {
 		if !strings.Contains(body, want) {
 			t.Errorf("%q is missing in %s", want, body)
 		}
+	}
+}
+
+// TestRatesAndAudit: a visit counts once, before it costs anything. Each is in the audit, by S3 or by itself.
+func TestRatesAndAudit(t *testing.T) {
+	world := sched.New(sched.Options{})
+	defer world.Stop()
+	s, env := newShelf(), world.NewEnv(rt.NodeID{1}, "node")
+	s.rates = fair.NewRates(env, 1, 0)
+	var got []string
+	h := New(Config{Env: env, Buckets: s, Objects: s, S3: s, Rates: s.rates, Audit: func(e audit.Entry) {
+		got = append(got, fmt.Sprintln(e.API, e.From, e.Bucket, e.Object, e.Status, e.Error))
+	}})
+	for _, page := range []string{"blog/style.css", "blog/style.css", "blog/none", "blog/old/a", "other/",
+		"blog/style.css"} {
+		r, w := httptest.NewRequest("GET", "http://"+page, nil), httptest.NewRecorder()
+		r.Header.Set("Accept-Encoding", "br")
+		h.ServeHTTP(w, r)
+		got = append(got, fmt.Sprintln(w.Code, s.lists, w.Header()["Retry-After"]))
+	}
+	want := []string{"200 1 []\n", "200 2 []\n", "404 2 []\n",
+		"web 192.0.2.1:1234 blog old/a 301 \n", "301 2 []\n",
+		"web 192.0.2.1:1234 other  404 NoSuchBucket\n", "404 2 []\n",
+		"web 192.0.2.1:1234 blog  503 SlowDown\n", "503 2 [1]\n"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }
 

@@ -41,7 +41,7 @@ func (v *visit) page(key string) refusal {
 }
 
 // fetch gets an object from the S3 endpoint.
-func (v *visit) fetch(a *answer, key string) { v.h.S3.ServeHTTP(a, v.request(v.http.Method, key)) }
+func (v *visit) fetch(a *answer, key string) { v.ask(a, v.request(v.http.Method, key)) }
 
 // head asks the S3 endpoint what it would answer for a key, whatever the conditions of the request. Hint says
 // that an answer that is a little old will do.
@@ -52,7 +52,7 @@ func (v *visit) head(key string, hint bool) *answer {
 		r.Header["X-Granary-Consistency"] = []string{table.Eventual.String()}
 	}
 	a := &answer{visit: v, hidden: true}
-	v.h.S3.ServeHTTP(a, r)
+	v.ask(a, r)
 	return a
 }
 
