@@ -101,7 +101,7 @@ func TestTwin(t *testing.T) {
 
 // FuzzMatch compares with regular expressions.
 //
-//fuzz:others
+//fuzz:strangers
 func FuzzMatch(f *testing.F) {
 	f.Add("a*b?c*", "aabxcd")
 	f.Add("*a*a", "aa")

@@ -43,7 +43,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-//fuzz:others
+//fuzz:strangers
 func FuzzParse(f *testing.F) {
 	f.Add("a=b&c+d=%C3%A9&e")
 	f.Fuzz(func(t *testing.T, header string) {

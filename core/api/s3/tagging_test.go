@@ -215,7 +215,7 @@ func TestTagsOfVersions(t *testing.T) {
 	}
 }
 
-//fuzz:others
+//fuzz:strangers
 func FuzzTaggingXML(f *testing.F) {
 	f.Add([]byte(taggingXML("a", "1", "b", "")))
 	f.Fuzz(func(t *testing.T, b []byte) {
