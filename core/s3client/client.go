@@ -47,8 +47,8 @@ const HeaderReadThrough = "X-Granary-Read-Through"
 
 // Error is the answer of a store that refuses a request.
 type Error struct {
-	Op      string // method and key, or bucket
-	Status  int
+	Op      string `xml:"-"` // method and key, or bucket
+	Status  int    `xml:"-"`
 	Code    string `xml:"Code"` // as S3 has it; empty if the answer has none
 	Message string `xml:"Message"`
 }

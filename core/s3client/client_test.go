@@ -68,6 +68,9 @@ func TestRefusals(t *testing.T) {
 		{200, doc, func(ctx context.Context, b *Bucket) error { return b.Complete(ctx, "k", "u", nil, nil) },
 			`POST "k": status 200: Busy: later`},
 		{404, "", head, `HEAD "k": status 404`},
+		{503, "<Error><Op>x</Op><Status>404</Status></Error>",
+			func(ctx context.Context, b *Bucket) error { return b.Delete(ctx, "k", "") },
+			`DELETE "k": status 503`},
 		{301, "", head, `HEAD "k": status 301: http://elsewhere/`},
 	} {
 		against(t, func(w http.ResponseWriter, r *http.Request) {
