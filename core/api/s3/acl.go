@@ -128,7 +128,7 @@ func (c *call) checkACLDocument(b []byte) error {
 		who := strings.TrimSpace(g.ID + g.URI)
 		want := aclGrant{who, strings.TrimSpace(g.Permission)}
 		if !slices.Contains(now, want) && !slices.Contains(now, aclGrant{who, "FULL_CONTROL"}) {
-			return c.refuseACL(want.permission+" for "+printable(who), who == everybody)
+			return c.refuseACL(printable(want.permission)+" for "+printable(who), who == everybody)
 		}
 	}
 	return nil

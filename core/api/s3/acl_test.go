@@ -1,0 +1,16 @@
+package s3
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestLongPermission: the refusal of a grant repeats only the beginning of its permission.
+func TestLongPermission(t *testing.T) {
+	said := text(newWorld(t).do(ask{method: "PUT", target: "/bucket?acl",
+		body: "<AccessControlPolicy><AccessControlList><Grant><Permission>" + strings.Repeat("x", 5000) +
+			"</Permission></Grant></AccessControlList></AccessControlPolicy>"}))
+	if errorCode(said) != "AccessControlListNotSupported" || len(said) > 1024 {
+		t.Errorf("%d bytes: %.200s", len(said), said)
+	}
+}
