@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"encoding/base64"
 	"errors"
+	"strings"
 	"testing"
 	"testing/iotest"
+	"time"
 )
 
 // wantRefusal fails unless err is an *Error with a kind of its own.
@@ -88,6 +90,49 @@ func FuzzPresigned(f *testing.F) {
 		want, err2 := parseQuery(good)
 		if err1 != nil || err2 != nil || string(appendQuery(nil, got)) != string(appendQuery(nil, want)) {
 			t.Fatalf("%q verifies", query)
+		}
+	})
+}
+
+// FuzzV2: a request verifies only with the key, the signature and the time of a seed, and with no
+// sub-resource but the seed's.
+//
+//fuzz:strangers
+func FuzzV2(f *testing.F) {
+	const path, resource = "/bucket/key", "/bucket/key?acl"
+	date, header := v2Time.Format(time.RFC1123Z), "AWS "+string(docKey)+":"
+	byDate := header + signV2("GET\n\n\n"+date+"\n"+resource)
+	byAmzDate := header + signV2("GET\n\n\n\nx-amz-date:"+date+"\n"+resource)
+	link := linkV2("GET", path, "acl", resource).Query
+	verify := func(values ...string) (Verified, error) {
+		r := &Request{Method: "GET", Path: path, Query: values[3], Header: map[string][]string{}}
+		for i, name := range []string{"Authorization", "Date", "X-Amz-Date"} {
+			if values[i] != "" {
+				r.Header[name] = strings.Split(values[i], "\n")
+			}
+		}
+		return v2Verifier(SigV2All).Verify(r, v2Time, docLookup)
+	}
+	var linked Verified
+	for _, s := range [][]string{{byDate, date, "", "acl"}, {byAmzDate, "", date, "acl"},
+		{"", "", "", link}} {
+		var err error
+		if linked, err = verify(s...); err != nil || linked.Key != docKey {
+			f.Fatalf("%q: %v", s, err)
+		}
+		f.Add(s[0], s[1], s[2], s[3])
+	}
+	f.Fuzz(func(t *testing.T, authorization, date, amzDate, query string) {
+		v, err := verify(authorization, date, amzDate, query)
+		wantRefusal(t, err)
+		if err != nil || v.Mechanism == Anonymous {
+			return
+		}
+		params, _ := parseQuery(query)
+		signed, _ := appendResourcesV2([]byte(path), params)
+		byHeader := (authorization == byDate || authorization == byAmzDate) && v.At.Equal(v2Time)
+		if v.Key != docKey || string(signed) != resource || !byHeader && v.Link != linked.Link {
+			t.Fatalf("%q of %q, %q with %q verifies", authorization, date, amzDate, query)
 		}
 	})
 }

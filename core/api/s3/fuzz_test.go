@@ -139,6 +139,72 @@ func FuzzCORSXML(f *testing.F) {
 	})
 }
 
+// smallDocuments are the XML documents that have no target of their own, each with a request that takes it.
+var smallDocuments = []struct {
+	target, seed string
+	status       int  // of the seed
+	read         bool // GET answers with a document that PUT takes
+}{
+	{"/bucket?acl", "<AccessControlPolicy><AccessControlList><Grant><Grantee><ID>" + adminKey +
+		"</ID></Grantee><Permission>READ</Permission></Grant></AccessControlList></AccessControlPolicy>",
+		200, true},
+	// The fake store refuses every change of a lock, after the document is parsed.
+	{"/bucket/a?retention", "<Retention><Mode>GOVERNANCE</Mode>" +
+		"<RetainUntilDate>2100-01-01T00:00:00Z</RetainUntilDate></Retention>", 403, false},
+	{"/bucket/a?legal-hold", "<LegalHold><Status>ON</Status></LegalHold>", 403, false},
+	{"/bucket?object-lock", "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
+		"<DefaultRetention><Mode>COMPLIANCE</Mode><Years>1</Years></DefaultRetention></Rule>" +
+		"</ObjectLockConfiguration>", 200, true},
+	{"/bucket?versioning", "<VersioningConfiguration><Status>Enabled</Status>" +
+		"<MfaDelete>Disabled</MfaDelete></VersioningConfiguration>", 200, true},
+	{"/bucket?publicAccessBlock", "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls>" +
+		"</PublicAccessBlockConfiguration>", 200, true},
+	{"/bucket?requestPayment", `<RequestPaymentConfiguration xmlns="x"> <Payer>BucketOwner</Payer>` +
+		"<!-- c --></RequestPaymentConfiguration>", 200, true},
+	{"/other", "<CreateBucketConfiguration><LocationConstraint>" + region + "</LocationConstraint>" +
+		"</CreateBucketConfiguration>", 200, false},
+}
+
+// FuzzDocuments: a refusal is short, and blames the client. A setting that is read and put again stays the
+// same. Most parsers are part of their operation, so it sends requests.
+//
+//fuzz:strangers
+func FuzzDocuments(f *testing.F) {
+	w := newWorld(f)
+	w.put("a", "hello")
+	fresh := w.store.buckets["bucket"]
+	fresh.ObjectLock = &bucket.ObjectLock{}
+	put := func(target, body string) *http.Response {
+		w.store.buckets = map[string]bucket.Bucket{"bucket": fresh}
+		return w.do(ask{method: "PUT", target: target, body: body})
+	}
+	x := strings.Repeat("x", 5000) // the fuzzer seldom makes a text that long
+	long := strings.NewReplacer(adminKey, x, "READ", x, region, x, "2100", x, "Enabled<", x+"<", "true", x)
+	for i, d := range smallDocuments {
+		if resp := put(d.target, d.seed); resp.StatusCode != d.status {
+			f.Fatalf("%s: %d %s", d.target, resp.StatusCode, text(resp))
+		}
+		f.Add(uint8(i), d.seed)
+		f.Add(uint8(i), long.Replace(d.seed))
+	}
+	f.Fuzz(func(t *testing.T, kind uint8, body string) {
+		d := smallDocuments[int(kind)%len(smallDocuments)]
+		resp := put(d.target, body)
+		status, said := resp.StatusCode, text(resp)
+		if status < 200 || status >= 500 && status != http.StatusNotImplemented || len(said) > 4096 {
+			t.Fatalf("%s with %q: %d %s", d.target, body, status, said)
+		}
+		if status != http.StatusOK || !d.read {
+			return
+		}
+		kept, written := w.store.buckets["bucket"], text(w.do(ask{method: "GET", target: d.target}))
+		resp = put(d.target, written)
+		if again := w.store.buckets["bucket"]; resp.StatusCode != status || !reflect.DeepEqual(kept, again) {
+			t.Fatalf("%q is read as %q, which gives %+v: %s", body, written, again, text(resp))
+		}
+	})
+}
+
 //fuzz:strangers
 func FuzzRoute(f *testing.F) {
 	f.Add("GET", "/bucket/key?partNumber=1", "s3.example.org", "x-amz-acl")

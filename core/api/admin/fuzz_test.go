@@ -1,0 +1,59 @@
+package admin
+
+import (
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// FuzzGuard: without a token, only the checks of health are served. Programs of this machine get metrics too.
+//
+//fuzz:strangers
+func FuzzGuard(f *testing.F) {
+	f.Add("GET", "/metrics", "localhost:3903", "", "", uint8(0), true)
+	f.Add("GET", "/metrics", "[::1]:3903", "Basic a", "192.0.2.1", uint8(3), true)
+	f.Add("HEAD", "/metrics", "127.0.0.1", "", "", uint8(0), false)
+	f.Add("GET", "/livez/../v1/keys/GKA/secret", "pages.example", "bearer wrong", "", uint8(0), true)
+	f.Add("DELETE", "/v1/buckets/a%2fb?c", "127.0.0.1:3903", "Bearer for", "", uint8(0), true)
+	f.Add("POST", "/v1/session", "node.example", "Bearer code", "", uint8(0), false)
+	f.Add("GET", "/readyz", "node.example", "", "", uint8(0), false)
+	w := newWorld()
+	w.buckets.tokens = nil // the fuzzer could guess them
+	f.Fuzz(func(t *testing.T, method, target, host, authorization, via string, header uint8, near bool) {
+		u, err := url.ParseRequestURI(target)
+		if err != nil {
+			return
+		}
+		r, rec := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
+		r.Method, r.URL, r.RequestURI, r.Host = method, u, target, host
+		if near {
+			r.RemoteAddr = "127.0.0.1:9"
+		}
+		r.Header.Set("Authorization", authorization)
+		r.Header.Set(forwarded[int(header)%len(forwarded)], via)
+		w.api.Guarded().ServeHTTP(rec, r)
+		if rec.Code == http.StatusUnauthorized {
+			return
+		}
+		open := []string{"GET /livez", "GET /readyz"}
+		if near && via == "" && namesThisMachine(host) {
+			open = append(open, "GET /metrics", "/") // the last one says that there is no such path
+		}
+		if _, route := w.api.mux.Handler(r); rec.Code >= 500 || !slices.Contains(open, route) {
+			t.Fatalf("%s %q at %q: %d %s", method, target, host, rec.Code, rec.Body)
+		}
+	})
+}
+
+// namesThisMachine reports whether a Host is localhost or a loopback address, with any port.
+func namesThisMachine(host string) bool {
+	is := func(name string) bool {
+		name, _, _ = strings.Cut(strings.Trim(name, "[]"), "%")
+		return name == "localhost" || net.ParseIP(name).IsLoopback()
+	}
+	return is(host) || is(host[:max(0, strings.LastIndex(host, ":"))])
+}

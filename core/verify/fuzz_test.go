@@ -1,0 +1,36 @@
+package verify
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"encoding/json"
+	"errors"
+	"testing"
+	"time"
+)
+
+// FuzzParse: a report with the node's key is accepted only if it says what the node has signed.
+//
+//fuzz:others
+func FuzzParse(f *testing.F) {
+	at := time.Unix(1e9, 0).UTC()
+	good := &Report{Cluster: "c", Node: "n", Began: at, Ended: at, Verdict: Degraded, Wanted: 2}
+	good.add(Object{Bucket: "b", Key: "k", Redundancy: Redundancy{Copies: 1, Sites: 1}})
+	good.faultsOf("n").Missing++
+	failed := good.sign(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
+	seed, err := json.Marshal(good)
+	if _, refused := Parse(seed); errors.Join(failed, err, refused) != nil {
+		f.Fatal(failed, err, refused)
+	}
+	f.Add(seed)
+	f.Add(bytes.Replace(seed, []byte(Degraded), []byte(Intact), 1))
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		r, err := Parse(raw)
+		if err != nil || r.Signer() != good.Signer() {
+			return
+		}
+		if again, err := json.Marshal(r); err != nil || !bytes.Equal(again, seed) {
+			t.Fatalf("%q is accepted as %s, %v", raw, again, err)
+		}
+	})
+}

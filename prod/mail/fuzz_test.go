@@ -1,0 +1,75 @@
+package mail
+
+import (
+	"errors"
+	netmail "net/mail"
+	"slices"
+	"strings"
+	"testing"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/emersion/go-smtp"
+)
+
+// FuzzEnvelope: an address is refused in one short line, or fits into a header field. There it cannot pass
+// for another address.
+//
+//fuzz:strangers
+func FuzzEnvelope(f *testing.F) {
+	for _, s := range []string{"", "postmaster", "ann@example.org", `a@b>, <"c\@example.org`, "zoë@[::1]",
+		"a\r\nBcc: b@example.org", strings.Repeat("a", pathMax+1)} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, address string) {
+		var d delivery
+		if err := d.Mail(address, nil); err != nil {
+			var e *smtp.SMTPError
+			if !errors.As(err, &e) || e.Code/100 != 5 || len(e.Message) > 400 ||
+				strings.ContainsAny(e.Message, "\r\n") || d.envelope().from != "" {
+				t.Fatalf("%q: %q", address, err)
+			}
+			return
+		}
+		field := quoted(d.envelope().from)
+		if len(address) > pathMax || strings.ContainsFunc(address+field, unicode.IsControl) {
+			t.Fatalf("%q is let in, as %q", address, field)
+		}
+		if address == "" || !utf8.ValidString(address) {
+			return
+		}
+		address += "@example.org" // only the local part is quoted
+		got, err := netmail.ParseAddress("<" + quoted(address) + ">")
+		if err != nil || got.Address != address {
+			t.Fatalf("%q comes back as %v, %v", address, got, err)
+		}
+	})
+}
+
+// FuzzSASLLogin: the two responses are checked once and unchanged. No challenge repeats them.
+//
+//fuzz:strangers
+func FuzzSASLLogin(f *testing.F) {
+	f.Add("ann@example.org", "secret", true)
+	f.Add("", "\r\n\x00", false)
+	f.Fuzz(func(t *testing.T, address, password string, initial bool) {
+		var got []string
+		l := saslLogin{login: func(address, password string) error {
+			got = append(got, address, password)
+			return smtp.ErrAuthFailed
+		}}
+		responses, challenges := [][]byte{nil, []byte(address)}, []string{"Username:", "Password:"}
+		if initial {
+			responses, challenges = responses[1:], challenges[1:]
+		}
+		for i, response := range responses {
+			if said, done, err := l.Next(response); string(said) != challenges[i] || done || err != nil {
+				t.Fatalf("%q: %q, %v, %v", response, said, done, err)
+			}
+		}
+		_, done, err := l.Next([]byte(password))
+		if !done || !errors.Is(err, smtp.ErrAuthFailed) || !slices.Equal(got, []string{address, password}) {
+			t.Fatalf("%q, %q are checked as %q: %v, %v", address, password, got, done, err)
+		}
+	})
+}
