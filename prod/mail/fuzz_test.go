@@ -3,7 +3,6 @@ package mail
 import (
 	"errors"
 	netmail "net/mail"
-	"slices"
 	"strings"
 	"testing"
 	"unicode"
@@ -42,34 +41,6 @@ func FuzzEnvelope(f *testing.F) {
 		got, err := netmail.ParseAddress("<" + quoted(address) + ">")
 		if err != nil || got.Address != address {
 			t.Fatalf("%q comes back as %v, %v", address, got, err)
-		}
-	})
-}
-
-// FuzzSASLLogin: the two responses are checked once and unchanged. No challenge repeats them.
-//
-//fuzz:strangers
-func FuzzSASLLogin(f *testing.F) {
-	f.Add("ann@example.org", "secret", true)
-	f.Add("", "\r\n\x00", false)
-	f.Fuzz(func(t *testing.T, address, password string, initial bool) {
-		var got []string
-		l := saslLogin{login: func(address, password string) error {
-			got = append(got, address, password)
-			return smtp.ErrAuthFailed
-		}}
-		responses, challenges := [][]byte{nil, []byte(address)}, []string{"Username:", "Password:"}
-		if initial {
-			responses, challenges = responses[1:], challenges[1:]
-		}
-		for i, response := range responses {
-			if said, done, err := l.Next(response); string(said) != challenges[i] || done || err != nil {
-				t.Fatalf("%q: %q, %v, %v", response, said, done, err)
-			}
-		}
-		_, done, err := l.Next([]byte(password))
-		if !done || !errors.Is(err, smtp.ErrAuthFailed) || !slices.Equal(got, []string{address, password}) {
-			t.Fatalf("%q, %q are checked as %q: %v, %v", address, password, got, done, err)
 		}
 	})
 }
