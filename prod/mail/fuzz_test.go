@@ -31,7 +31,7 @@ func FuzzEnvelope(f *testing.F) {
 			return
 		}
 		field := quoted(d.envelope().from)
-		if len(address) > pathMax || strings.ContainsFunc(address+field, unicode.IsControl) {
+		if len(address) > pathMax || strings.ContainsFunc(address+" "+field, unicode.IsControl) {
 			t.Fatalf("%q is let in, as %q", address, field)
 		}
 		if address == "" || !utf8.ValidString(address) {
