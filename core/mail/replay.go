@@ -60,7 +60,7 @@ func (t tail) replay(before *View) *View {
 	return &v
 }
 
-// addEntries adds the messages of the tail to some. Both slices are ordered by UID, as all in this file.
+// addEntries adds the messages of the tail to some. Slices of messages are ordered by UID, here and below.
 func (t tail) addEntries(messages []Message) []Message {
 	n := len(messages)
 	for _, r := range t {

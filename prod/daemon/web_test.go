@@ -5,8 +5,10 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"testing"
 
+	"granary/core/api/audit"
 	"granary/core/fair"
 	"granary/core/rt"
 	"granary/prod/sched"
@@ -30,6 +32,20 @@ func TestToTLS(t *testing.T) {
 		if got := w.Header().Get("Location"); got != "https://"+want+":"+port+"/a%20b?x=1" {
 			t.Errorf("%s: %d to %s", host, w.Code, got)
 		}
+	}
+}
+
+// TestSitesShareRatesAndAudit: a node's rate and its list of refusals cover visits that never reach S3.
+func TestSitesShareRatesAndAudit(t *testing.T) {
+	opts := options(t.TempDir())
+	opts.Config.S3.RequestRate = 1
+	d := start(t, opts)
+	for range 100 {
+		d.node.Web().ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "http://no-site/", nil))
+	}
+	slowed := func(r audit.Refusal) bool { return r.API == "web" && r.Error == "SlowDown" }
+	if got := d.recent.Refusals(); !slices.ContainsFunc(got, slowed) {
+		t.Errorf("refusals: %+v", got)
 	}
 }
 

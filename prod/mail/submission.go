@@ -156,7 +156,10 @@ func (u *submission) Data(r io.Reader) error {
 	s, e := u.server, u.local.envelope()
 	client := fair.Client{Credential: u.account.Address()}
 	return s.reply(s.receive(client, r, func(ctx context.Context, message []byte) error {
-		if err := cmp.Or(u.checkLogin(), u.checkAuthors(ctx, message)); err != nil {
+		if err := u.checkLogin(); err != nil {
+			return err
+		}
+		if err := u.checkAuthors(ctx, message); err != nil {
 			return err
 		}
 		if u.relay.Relay != nil {

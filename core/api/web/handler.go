@@ -58,7 +58,7 @@ type visit struct {
 	site   *website.Site
 	key    string // as in the path: that of a folder ends with a slash, or is empty
 	status int    // of an answer that is not from S3
-	asked  bool   // S3 was
+	asked  bool   // a request went to S3
 }
 
 // ServeHTTP answers one request.
