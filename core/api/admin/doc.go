@@ -43,6 +43,7 @@
 //     [Scope] of the route, except for /livez and /readyz, and for /metrics to programs of the same machine.
 //     A token for more than reading is checked like an access key: a node that is cut off accepts none.
 //     A session of the console is a token that only this node knows. It works without the others.
+//     A token is checked again while a body is read or passed on.
 //  2. A failed request is answered with an [Error]: a stable code, a message and, if possible, what to do
 //     next. Nothing was changed, unless the code is outcome_unknown.
 //  3. A body is at most BodyMax bytes of JSON without unknown fields.

@@ -221,7 +221,9 @@ func (Revert) optional() {}
 // decode reads the body.
 func decode(r *http.Request, in any) error {
 	raw, err := io.ReadAll(io.LimitReader(r.Body, BodyMax+1))
-	if err != nil {
+	if refused, ok := errors.AsType[*Error](err); ok {
+		return refused
+	} else if err != nil {
 		return badRequest("the body could not be read: %v", err)
 	}
 	if len(raw) > BodyMax {

@@ -62,7 +62,7 @@ func (h *Handler) passOn(w http.ResponseWriter, r *http.Request, host string) {
 	maps.Copy(w.Header(), got.Header)
 	w.Header().Set(MailHeader, host)
 	w.WriteHeader(got.StatusCode)
-	if _, err := io.Copy(w, got.Body); err != nil {
+	if _, err := io.Copy(w, h.whileAdmitted(r, ScopeAdmin, got.Body)); err != nil {
 		panic(http.ErrAbortHandler)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -49,13 +50,42 @@ func (h *Handler) Trusted() http.Handler { return h.mux }
 func (h *Handler) Guarded() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, pattern := h.mux.Handler(r)
-		token, err := h.admit(r, cmp.Or(h.scopes[pattern], ScopeAdmin))
+		needed := cmp.Or(h.scopes[pattern], ScopeAdmin)
+		token, err := h.admit(r, needed)
 		if r = withBearer(r, token); err != nil {
 			h.refuse(w, r, refusal(err))
 			return
 		}
+		if r.ContentLength != 0 {
+			r.Body = h.whileAdmitted(r, needed, r.Body)
+		}
 		h.mux.ServeHTTP(w, r)
 	})
+}
+
+// whileAdmitted returns a body whose reads fail with an *Error once the token of a request is not valid.
+// Without it, a client could begin a request, and end it long after its token was deleted.
+func (h *Handler) whileAdmitted(r *http.Request, needed Scope, body io.ReadCloser) io.ReadCloser {
+	if bearerOf(r).Name == "" {
+		return body
+	}
+	return admittedBody{body, h, r, needed}
+}
+
+type admittedBody struct {
+	io.ReadCloser
+	h      *Handler
+	r      *http.Request
+	needed Scope
+}
+
+// Read implements io.Reader.
+func (b admittedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if _, refused := b.h.admit(b.r, b.needed); refused != nil {
+		return 0, refusal(refused)
+	}
+	return n, err
 }
 
 // refuse answers a request that was not admitted.

@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -91,6 +93,50 @@ func TestCutOffTokens(t *testing.T) {
 		if got := w.ask("GET", path, "for admin"); got != want {
 			t.Errorf("GET %s: %d, want %d", path, got, want)
 		}
+	}
+}
+
+// deleting is a body that deletes the token "for admin" when it is read.
+type deleting struct {
+	io.Reader
+	w *world
+}
+
+func (d deleting) Read(p []byte) (int, error) {
+	d.w.buckets.DeleteToken(context.Background(), "for admin")
+	return d.Reader.Read(p)
+}
+
+// lateMail is a gateway whose answers come after the token was deleted.
+type lateMail struct{ w *world }
+
+func (lateMail) Prepare(context.Context) error { return nil }
+
+func (m lateMail) Do(*http.Request) (*http.Response, error) {
+	return &http.Response{StatusCode: 200, Body: io.NopCloser(deleting{strings.NewReader("mail"), m.w})}, nil
+}
+
+// TestTokenEndsBegunRequests: a request that began before its token was deleted makes no new token, and gets
+// no more mail.
+func TestTokenEndsBegunRequests(t *testing.T) {
+	serve := func(w *world, r *http.Request) (rec *httptest.ResponseRecorder, aborted any) {
+		defer func() { aborted = recover() }()
+		rec = httptest.NewRecorder()
+		r.Header.Set("Authorization", "Bearer for admin")
+		w.api.Guarded().ServeHTTP(rec, r)
+		return rec, nil
+	}
+	w := newWorld()
+	rec, _ := serve(w, httptest.NewRequest("POST", "/v1/tokens",
+		deleting{strings.NewReader(`{"name":"next","scope":"admin"}`), w}))
+	if _, err := w.buckets.Token("next"); rec.Code != http.StatusUnauthorized || err == nil {
+		t.Errorf("a late body: %d %s", rec.Code, rec.Body)
+	}
+	w = newWorld()
+	w.api.Mail = lateMail{w}
+	rec, aborted := serve(w, httptest.NewRequest("GET", MailPath+"s3/bucket/key", nil))
+	if aborted != http.ErrAbortHandler || rec.Body.Len() > 0 {
+		t.Errorf("a late answer: %q, %v", rec.Body, aborted)
 	}
 }
 

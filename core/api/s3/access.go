@@ -166,6 +166,47 @@ func (c *call) allow(b *bucket.Bucket, action policy.Action, key object.Key) err
 	return c.judge(b, action, key, c.fields, c.tags(b, key, ""))
 }
 
+// need is an action that a request needs beside that of its operation, such as that for tags in a header.
+type need struct {
+	action policy.Action
+	tags   *judgedTags
+	next   *need
+}
+
+// require checks a further action on the request's object, now and while the request runs.
+func (c *call) require(action policy.Action) error {
+	tags := c.tags(&c.bucket, c.key, "")
+	if err := c.judge(&c.bucket, action, c.key, c.fields, tags); err != nil {
+		return err
+	}
+	c.needs.Store(&need{action, tags, c.needs.Load()})
+	return nil
+}
+
+// stillAllowed reports whether a bucket's present grants and policy allow the running request. Another task
+// calls it.
+func (c *call) stillAllowed(b *bucket.Bucket) bool {
+	for n := c.needs.Load(); n != nil; n = n.next {
+		if c.judge(b, n.action, c.key, c.fields, n.tags.known()) != nil {
+			return false
+		}
+	}
+	return c.mayEnter(b, c.judged.known()) == nil
+}
+
+// renewRights takes the present grants and policy of the bucket. What a body asks for is judged by them,
+// since the client chooses when its body ends.
+func (c *call) renewRights() error {
+	if c.bucket.ID == (bucket.BucketID{}) {
+		return nil
+	}
+	b, err := c.findBucket()
+	if err == nil && b.ID == c.bucket.ID {
+		c.bucket.Grants, c.bucket.Policy, c.bucket.Block = b.Grants, b.Policy, b.Block
+	}
+	return err
+}
+
 // allowVersion is allow for a version of an object in the request's bucket; empty: the object as it is.
 func (c *call) allowVersion(action policy.Action, key object.Key, version string) error {
 	return c.judge(&c.bucket, actionOn(action, version), key, c.fields, c.tags(&c.bucket, key, version))

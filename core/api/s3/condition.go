@@ -125,7 +125,7 @@ func (c *call) writeCondition() error {
 		if k.ETag = unquoted(match[0]); k.ETag == "" {
 			return invalidArgument("If-Match", printable(match[0]), "Give an ETag, or *.")
 		}
-		if err := c.allow(&c.bucket, "s3:GetObject", c.key); err != nil {
+		if err := c.require("s3:GetObject"); err != nil {
 			return err
 		}
 	}

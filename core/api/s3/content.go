@@ -208,7 +208,7 @@ func (c *call) readDocument(most int64, about digests) ([]byte, error) {
 	case int64(len(b)) > most:
 		return nil, refuse("MaxMessageLengthExceeded", "").with("MaxMessageLengthBytes", itoa(most))
 	}
-	return b, nil
+	return b, c.renewRights()
 }
 
 // withoutChecksums returns the headers without those of a body's checksum.

@@ -36,6 +36,7 @@ type fakeStore struct {
 	headed  func() // called after each Head; nil: nothing is
 	// versions are those that can be read by their id, whatever the key.
 	versions map[string]*fakeObject
+	use      bucket.Use // of the last request that ran
 }
 
 type fakeObject struct {
@@ -207,7 +208,10 @@ func (s *fakeStore) Secrets(_ context.Context, id bucket.KeyID) (bucket.Key, []s
 	return k, []string{k.Secret}, nil
 }
 
-func (s *fakeStore) Run(ctx context.Context, _ bucket.Use, f func(context.Context) error) error {
+func (s *fakeStore) Run(ctx context.Context, u bucket.Use, f func(context.Context) error) error {
+	s.mu.Lock()
+	s.use = u
+	s.mu.Unlock()
 	return f(ctx)
 }
 

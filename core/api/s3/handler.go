@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"granary/core/api/audit"
@@ -138,6 +139,7 @@ type call struct {
 	signer   bucket.Key
 	bucket   bucket.Bucket
 	judged   *judgedTags // of the object, when the request was allowed
+	needs    atomic.Pointer[need]
 
 	ssec, sourceSSEC *ssec.Key // the customer's keys of the object and of a copy's source
 
@@ -221,23 +223,16 @@ func (c *call) serve() error {
 		defer c.h.unsigned.Release(client, 1)
 	}
 	c.running = true
-	if c.bucket.ID == (bucket.BucketID{}) {
-		return c.op.run(c)
-	}
 	return c.run()
 }
 
-// run runs an operation in a bucket, as long as it is allowed.
+// run runs the operation, as long as it is allowed.
 func (c *call) run() error {
 	outer := c.ctx
 	defer func() { c.ctx = outer }()
 	defer c.written()
 	return c.h.buckets.Run(outer, bucket.Use{Key: c.signer.ID, Secret: string(c.verified.Secret),
-		Bucket: c.bucket, Writes: c.op.writes, Cut: signer.Cut(c.w, c.op.writes),
-		Allowed: func(b *bucket.Bucket) bool {
-			known := judgedTags{done: c.judged.done, set: c.judged.set} // another task may read c.judged
-			return c.mayEnter(b, &known) == nil
-		}},
+		Bucket: c.bucket, Writes: c.op.writes, Cut: signer.Cut(c.w, c.op.writes), Allowed: c.stillAllowed},
 		func(ctx context.Context) error {
 			c.ctx = ctx
 			if from := c.sourceOf(&c.bucket); from != nil {

@@ -53,12 +53,12 @@ func (c *call) takeLock(l object.Lock) error {
 		if l, err = c.retention(m, until); err != nil {
 			return err
 		}
-		if err := c.allow(&c.bucket, "s3:PutObjectRetention", c.key); err != nil {
+		if err := c.require("s3:PutObjectRetention"); err != nil {
 			return err
 		}
 	}
 	if l.Hold = hold == "ON"; hold != "" {
-		if err := c.allow(&c.bucket, "s3:PutObjectLegalHold", c.key); err != nil {
+		if err := c.require("s3:PutObjectLegalHold"); err != nil {
 			return err
 		}
 	}

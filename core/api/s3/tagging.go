@@ -42,6 +42,9 @@ func (t *judgedTags) get() tag.Set {
 	return t.set
 }
 
+// known returns a copy that reads nothing, for another task.
+func (t *judgedTags) known() *judgedTags { return &judgedTags{done: t.done, set: t.set} }
+
 // tags returns those of an object, or of a version of it, for a policy that names one.
 func (c *call) tags(b *bucket.Bucket, key object.Key, version string) *judgedTags {
 	return &judgedTags{read: func() (object.Info, error) {
@@ -94,7 +97,7 @@ func (c *call) sentTags() (string, error) {
 	if err != nil || len(tags) == 0 {
 		return "", err
 	}
-	return tags.String(), c.allow(&c.bucket, "s3:PutObjectTagging", c.key)
+	return tags.String(), c.require("s3:PutObjectTagging")
 }
 
 // copiedTags returns the tags of a copy, from the request or from the source.

@@ -1,0 +1,86 @@
+package s3
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"granary/core/bucket"
+)
+
+// late is a body that comes after something has happened.
+type late struct {
+	io.Reader
+	before func()
+}
+
+func (l late) Read(p []byte) (int, error) {
+	l.before()
+	return l.Reader.Read(p)
+}
+
+// TestLateDocuments: what a document asks for is judged by the rights at its end, not by those at the
+// beginning of its request.
+func TestLateDocuments(t *testing.T) {
+	for _, a := range []ask{
+		{method: "POST", target: "/bucket?delete", body: "<Delete><Object><Key>a</Key></Object></Delete>"},
+		{method: "PUT", target: "/bucket/a?tagging", body: taggingXML("k", "v")},
+	} {
+		for name, revoke := range map[string]func(*world){
+			"nothing": func(*world) {},
+			"grant":   func(w *world) { w.grant(bucket.Grant{Read: true}) },
+			"policy":  func(w *world) { w.setPolicy(allowed("Deny", guestKey, "s3:*", "/*")) },
+		} {
+			w := newWorld(t)
+			w.put("a", "hello")
+			w.grant(bucket.Grant{Read: true, Write: true})
+			w.setPolicy(allowed("Allow", "*", "s3:GetObject", "/public/*"))
+			a.key, a.wire = guestKey, late{strings.NewReader(a.body), func() { revoke(w) }}
+			said := text(w.do(a))
+			o := w.store.objects[bucketID("bucket")]["a"]
+			changed := o == nil || len(tagsOf(&o.info)) > 0
+			if want := name == "nothing"; changed != want || strings.Contains(said, "AccessDenied") == want {
+				t.Errorf("%s, %s revoked: changed %v: %s", a.target, name, changed, said)
+			}
+		}
+	}
+}
+
+// TestRunningNeedsAllItsActions: an upload is no longer allowed when an action is denied that only one of
+// its headers needs.
+func TestRunningNeedsAllItsActions(t *testing.T) {
+	const until = headerLockUntil + ": 2100-01-01T00:00:00Z"
+	for action, headers := range map[string][]string{
+		"s3:PutObject":          nil,
+		"s3:PutObjectTagging":   {"X-Amz-Tagging: k=v", headerLegalHold + ": ON"},
+		"s3:PutObjectLegalHold": {headerLegalHold + ": ON"},
+		"s3:PutObjectRetention": {headerLockMode + ": COMPLIANCE", until},
+		"s3:GetObject":          {"If-Match: *"},
+	} {
+		w := newWorld(t)
+		w.put("a", "hello")
+		b := w.store.buckets["bucket"]
+		b.ObjectLock = &bucket.ObjectLock{}
+		w.store.buckets["bucket"] = b
+		if resp := w.do(ask{method: "PUT", target: "/bucket/a", headers: headers}); resp.StatusCode != 200 {
+			t.Fatalf("%s: %s", action, text(resp))
+		}
+		for _, denied := range []string{action, "s3:DeleteObject"} {
+			w.setPolicy(allowed("Deny", adminKey, denied, "/*"))
+			if b = w.store.buckets["bucket"]; w.store.use.Allowed(&b) != (denied != action) {
+				t.Errorf("an upload that needs %s, after %s is denied: allowed %v", action, denied,
+					denied == action)
+			}
+		}
+	}
+}
+
+// TestCreateBucketCanBeRevoked: a request that has no bucket yet ends with its key, too.
+func TestCreateBucketCanBeRevoked(t *testing.T) {
+	w := newWorld(t)
+	resp := w.do(ask{method: "PUT", target: "/another"})
+	if u := w.store.use; resp.StatusCode != http.StatusOK || u.Key != adminKey || !u.Writes {
+		t.Errorf("%d, ran with the key %q", resp.StatusCode, u.Key)
+	}
+}
