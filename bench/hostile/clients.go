@@ -27,7 +27,6 @@ type measured struct {
 	puts, gets slow.Times
 	memory     int64
 	cpus       float64
-	held       int
 }
 
 // clients compares honest clients beside idle ones and beside hostile ones.
@@ -49,21 +48,13 @@ func (b *bench) clients(ctx context.Context) error {
 
 // compare checks the requests of honest clients beside idle and beside hostile ones.
 func (b *bench) compare(method string, quiet, hostile *slow.Times) {
-	b.served(method+" beside idle clients", quiet)
-	b.served(method+" beside hostile clients", hostile)
 	was, is := quiet.At(0.99), hostile.At(0.99)
 	b.bound(is <= slowdownMax*was, "%s: p99 is %v beside hostile clients, %v beside idle ones", method,
 		is.Round(time.Millisecond), was.Round(time.Millisecond))
 }
 
-// served checks that no request failed.
-func (b *bench) served(what string, t *slow.Times) {
-	if n := len(t.Failed); n > 0 {
-		b.bound(false, "%s: %d answered, %d failed, the first: %w", what, len(t.Took), n, t.Failed[0])
-	}
-}
-
-// beside measures honest clients beside hostile ones with the given behaviors in turn, on a store of its own.
+// beside measures honest clients beside hostile ones with the given behaviors in turn, on a store of its own:
+// while those arrive, and then again. It returns the latter.
 func (b *bench) beside(ctx context.Context, name string, behaviors ...behavior) (m measured, err error) {
 	c, _, err := cluster.Dev(ctx, b.options(name))
 	if err != nil {
@@ -74,36 +65,39 @@ func (b *bench) beside(ctx context.Context, name string, behaviors ...behavior) 
 	if err != nil {
 		return m, err
 	}
+	c.From = honestAddress
 	crowd := gather(ctx, hostileAddress, clients)
-	defer func() {
-		m.held = crowd.disperse()
-		b.report(name, &m)
-	}()
-	if m.memory, err = b.watch(ctx, c.Nodes[0], time.After(b.settle)); err != nil {
-		return m, err
+	first, err := b.work(ctx, c, b.settle)
+	b.report(name+", arriving", &first, "")
+	if err == nil {
+		m, err = b.work(ctx, c, b.span)
 	}
+	b.report(name, &m, fmt.Sprint(crowd.disperse()))
+	return m, err
+}
+
+// work measures honest clients for some time.
+func (b *bench) work(ctx context.Context, c *cluster.Cluster, span time.Duration) (m measured, err error) {
 	before, err := c.Nodes[0].Usage()
 	if err != nil {
 		return m, err
 	}
-	c.From = honestAddress
 	done, began := make(chan time.Time), time.Now()
 	quick, stop := context.WithCancel(ctx)
 	defer stop()
+	b.contents += 1 << 32
 	go func() {
 		defer close(done)
-		m.puts, m.gets, _ = slow.Quick(quick, c, b.honest, b.span, honestEvery,
-			b.contents)
+		m.puts, m.gets, _ = slow.Quick(quick, c, b.honest, span, honestEvery, b.contents)
 	}()
-	b.contents += 1 << 32
-	memory, err := b.watch(ctx, c.Nodes[0], done)
+	m.memory, err = b.watch(ctx, c.Nodes[0], done)
 	stop()
 	<-done
 	if err != nil {
 		return m, err
 	}
 	after, err := c.Nodes[0].Usage()
-	m.memory, m.cpus = max(m.memory, memory), (after.CPU-before.CPU).Seconds()/time.Since(began).Seconds()
+	m.cpus = (after.CPU - before.CPU).Seconds() / time.Since(began).Seconds()
 	return m, err
 }
 
@@ -178,16 +172,19 @@ func (b *bench) watch(ctx context.Context, n *cluster.Node, done <-chan time.Tim
 	}
 }
 
-// report adds lines to the table.
-func (b *bench) report(name string, m *measured) {
+// report adds lines to the table, and checks that no request failed. held is the cell for the connections.
+func (b *bench) report(name string, m *measured, held string) {
 	for _, op := range []struct {
 		name string
 		slow.Times
 	}{{"PUT", m.puts}, {"GET", m.gets}} {
 		line := []string{fmt.Sprint(b.hostile, " ", name), op.name, fmt.Sprint(len(op.Took)),
 			report.Short(report.Millis(op.At(0.5))), report.Short(report.Millis(op.At(0.99))),
-			fmt.Sprint(len(op.Failed)), fmt.Sprint(m.memory / 1e6), fmt.Sprintf("%.2f", m.cpus),
-			fmt.Sprint(m.held)}
+			fmt.Sprint(len(op.Failed)), fmt.Sprint(m.memory / 1e6), fmt.Sprintf("%.2f", m.cpus), held}
+		if n := len(op.Failed); n > 0 {
+			b.bound(false, "%s (%s): %d answered, %d failed, the first: %w", op.name, name, len(op.Took), n,
+				op.Failed[0])
+		}
 		b.requests = append(b.requests, line)
 		fmt.Println(line)
 	}

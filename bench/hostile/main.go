@@ -2,8 +2,8 @@
 //
 // Thousands of them come from one address, and honest clients from another one. Half of the hostile ones
 // leave their connections idle, a quarter uploads and a quarter downloads, very slowly. Honest requests may
-// take at most twice as long as beside clients that are all idle. None of them may fail. The node must stay
-// below 1 GB of memory.
+// take at most twice as long as beside clients that are all idle. None of them may fail, also while the
+// hostile ones arrive. The node must stay below 1 GB of memory.
 //
 // Then strangers hold connections to the port of peers, on each node of a cluster of three, while a member
 // restarts. That may take at most twice as long as without them.
@@ -54,14 +54,14 @@ type bench struct {
 	connections         int // that a node accepts; 0: its default
 	restarts            int
 	span, settle        time.Duration
-	contents            uint64 // next unused number of a content
+	contents            uint64 // first number of the contents that were last used
 	machine             string
 	requests, members   [][]string // lines of the tables
 	broken              []error    // bounds
 }
 
 func run() (err error) {
-	b := &bench{contents: 1 << 32}
+	b := &bench{}
 	flag.StringVar(&b.binary, "granary", "bin/granary", "path of the binary")
 	flag.StringVar(&b.out, "out", "bench/results/hostile.md", "file of the results; empty: only print them")
 	flag.IntVar(&b.hostile, "clients", 10_000, "number of hostile clients")
@@ -69,7 +69,7 @@ func run() (err error) {
 	flag.IntVar(&b.connections, "connections", 0, "connections that the node accepts; 0: its default")
 	flag.IntVar(&b.restarts, "restarts", 3, "how often a member restarts")
 	flag.DurationVar(&b.span, "span", time.Minute, "how long honest clients work")
-	flag.DurationVar(&b.settle, "settle", 95*time.Second, "how long hostile clients are alone before that")
+	flag.DurationVar(&b.settle, "settle", 95*time.Second, "how long hostile clients arrive before that")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -117,8 +117,9 @@ func (b *bench) write() error {
 	text := fmt.Sprintf("# Hostile clients\n\nWritten by `go run ./bench/hostile`. %s.\n\n"+
 		"%d honest clients put an object of 1 MiB and read it again every %v, for %v. Beside\n"+
 		"them, %d connections come from one other address. They are all idle; or half are idle, a\n"+
-		"quarter uploads and a quarter downloads %d KiB a second each. All run on the same machine.\n\n",
-		b.machine, b.honest, honestEvery, b.span, b.hostile, littleBytes>>10) +
+		"quarter uploads and a quarter downloads %d KiB a second each. All run on the same machine.\n"+
+		"The first %v, in which those arrive, are measured apart.\n\n",
+		b.machine, b.honest, honestEvery, b.span, b.hostile, littleBytes>>10, b.settle) +
 		report.Table([]string{"beside", "operation", "operations", "p50 ms", "p99 ms", "failed",
 			"most memory MB", "server CPUs", "connections at the end"}, b.requests) +
 		fmt.Sprintf("\nA member of a cluster of three restarts %d times, until it serves and all nodes\n"+
