@@ -112,6 +112,8 @@ func TestBadPosts(t *testing.T) {
 		{"no policy", drop("policy"), postTime, ErrMalformedPolicy, "MalformedPOSTRequest"},
 		{"no date", drop("x-amz-date"), postTime, ErrMalformedPolicy, "MalformedPOSTRequest"},
 		{"field twice", add("ACL", "public-read"), postTime, ErrMalformedPolicy, "MalformedPOSTRequest"},
+		{"field twice, but for an accent", add("x-amz-meta-uuİd", "b"), postTime, ErrMalformedPolicy,
+			"MalformedPOSTRequest"},
 		{"huge policy", set("policy", strings.Repeat("a", PolicyMax+1)), postTime, ErrMalformedPolicy,
 			"MalformedPOSTRequest"},
 		{"other policy", set("policy", "e30="), postTime, ErrSignature, "SignatureDoesNotMatch"},

@@ -3,6 +3,7 @@ package auth
 import (
 	"strings"
 	"time"
+	"unicode"
 )
 
 // Field is one field of a POST form; the file is none.
@@ -82,9 +83,13 @@ func (v *Verifier) verifyForm(f Form, lookup Lookup) (Verified, string, error) {
 		document, nil
 }
 
-// checkFields refuses fields given twice and session tokens.
+// checkFields refuses fields given twice and session tokens. It refuses names beyond ASCII too: whether two
+// of those differ only in case depends on how they are compared.
 func checkFields(f Form) error {
 	for i, field := range f {
+		if strings.ContainsFunc(field.Name, func(r rune) bool { return r > unicode.MaxASCII }) {
+			return refuse(ErrMalformedPolicy, field.Name, "name fields in ASCII")
+		}
 		for _, before := range f[:i] {
 			if strings.EqualFold(before.Name, field.Name) {
 				return refuse(ErrMalformedPolicy, field.Name, "give every field once")

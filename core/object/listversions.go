@@ -119,6 +119,12 @@ func (q VersionsQuery) page(all []listedVersion, end *listedVersion) (page Versi
 	return page
 }
 
+// lists reports whether the versions of a key belong to the listing.
+func (q VersionsQuery) lists(key string) bool {
+	rest, ok := strings.CutPrefix(key, q.Prefix)
+	return ok && (q.Delimiter == "" || !strings.Contains(rest, q.Delimiter))
+}
+
 // versionsFrom returns where a page of versions begins. The null version of the key in which it begins is
 // first in the table, wherever it belongs; so it comes here if it belongs to the page.
 func (s *Store) versionsFrom(ctx context.Context, b bucket.BucketID, q VersionsQuery) (from table.Resume,
@@ -141,7 +147,7 @@ func (s *Store) versionsFrom(ctx context.Context, b bucket.BucketID, q VersionsQ
 	switch {
 	case q.VersionMarker == NullVersion && v.kept():
 		sort = nullSort
-	case v.kept() && bytes.Compare(nullSort, sort) > 0:
+	case v.kept() && bytes.Compare(nullSort, sort) > 0 && q.lists(q.KeyMarker):
 		null = append(null, listedVersion{key: q.KeyMarker, order: v.order(), version: v})
 	}
 	return table.AfterKey(sort), null, nil

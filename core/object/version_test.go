@@ -3,6 +3,7 @@ package object
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"strings"
@@ -241,6 +242,13 @@ func TestListedVersions(t *testing.T) {
 		}
 		if got := a.versions(VersionsQuery{Prefix: "d/x", Max: size}); got != of("d/x") {
 			t.Errorf("one key in pages of %d: %s", size, got)
+		}
+	}
+	first := base64.RawURLEncoding.EncodeToString(bytes.Repeat([]byte{0xff}, 16))
+	for _, q := range []VersionsQuery{{Prefix: "e"}, {Delimiter: "/"}} {
+		q.KeyMarker, q.VersionMarker, q.Max = "d/plain", first, PageMax
+		if got := a.versions(q); strings.Contains(got, "plain") {
+			t.Errorf("a marker outside of %+v is listed: %s", q, got)
 		}
 	}
 	err := a.do(func(ctx context.Context, s *Store) error {

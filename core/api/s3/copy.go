@@ -2,6 +2,7 @@ package s3
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"slices"
@@ -49,35 +50,35 @@ func parseCopySource(value string) (copySource, error) {
 	return copySource{bucket: name, key: object.Key(key), version: version}, checkKey(key)
 }
 
-// copyFrom finds the source of a copy and checks that the signer may read it.
-func (c *call) copyFrom() (src object.CopySource, from bucket.Bucket, err error) {
+// copyFrom finds the source of a copy and checks that the signer may read it. use has its bucket.
+func (c *call) copyFrom() (src object.CopySource, use bucket.Use, err error) {
 	values := c.fields["X-Amz-Copy-Source"]
 	if len(values) != 1 {
-		return src, from, invalidArgument("x-amz-copy-source", "", "Send the header once.")
+		return src, use, invalidArgument("x-amz-copy-source", "", "Send the header once.")
 	}
 	s, err := parseCopySource(values[0])
 	if err != nil {
-		return src, from, err
+		return src, use, err
 	}
-	from = c.bucket
+	from := c.bucket
 	if s.bucket != from.Name {
 		if from, err = c.h.buckets.ByName(c.ctx, s.bucket); errors.Is(err, bucket.ErrNoSuchBucket) {
-			return src, from, refuseCause("NoSuchBucket", "The source bucket does not exist.", err).
+			return src, use, refuseCause("NoSuchBucket", "The source bucket does not exist.", err).
 				with("BucketName", s.bucket)
 		} else if err != nil {
-			return src, from, err
+			return src, use, err
 		}
 	}
 	version := versionIn(&from, s.version)
 	action, judged := actionOn("s3:GetObject", version), c.tags(&from, s.key, version)
 	if err := c.judge(&from, action, s.key, c.fields, judged); err != nil {
-		return src, from, err
+		return src, use, err
 	}
 	if err := c.expectOwner(from, "X-Amz-Source-Expected-Bucket-Owner"); err != nil {
-		return src, from, err
+		return src, use, err
 	}
 	if err := c.checkImported(&from, s.key); err != nil {
-		return src, from, err
+		return src, use, err
 	}
 	k := c.conditionsOf("X-Amz-Copy-Source-")
 	check := func(info object.Info) error {
@@ -89,13 +90,21 @@ func (c *call) copyFrom() (src object.CopySource, from bucket.Bucket, err error)
 		}
 		return c.seen(&from, action, &info, judged)
 	}
+	use = bucket.Use{Bucket: from, Writes: true, Allowed: func(b *bucket.Bucket) bool {
+		return c.judge(b, action, s.key, c.fields, judged.known()) == nil
+	}}
 	return object.CopySource{Bucket: from.ID, Key: s.key, Version: version, Check: check,
-		SSEC: c.sourceSSEC}, from, nil
+		SSEC: c.sourceSSEC}, use, nil
+}
+
+// copying does the work of a copy, as long as its source may be read.
+func (c *call) copying(source bucket.Use, work func(context.Context) error) error {
+	return c.keepAlive(func() error { return c.h.buckets.Run(c.ctx, source, work) })
 }
 
 // copyObject answers CopyObject.
 func (c *call) copyObject() error {
-	src, from, err := c.copyFrom()
+	src, use, err := c.copyFrom()
 	if err != nil {
 		return err
 	}
@@ -116,18 +125,18 @@ func (c *call) copyObject() error {
 		return refuse("InvalidRequest", "Copying an object to itself must change something: "+
 			"replace its metadata or tags, encrypt it, or name a storage class or a checksum algorithm.")
 	}
-	headers := c.copiedHeaders(&src, &from, replaced)
+	headers := c.copiedHeaders(&src, &use.Bucket, replaced)
 	c.admitCopy(&src, c.key, 1)
 	src.Sums = wholeSums
 	if algo != auth.NoAlgorithm || c.encrypts() {
 		c.recomputeAs(algo, &src)
 	}
 	var info object.Info
-	err = c.keepAlive(func() (err error) {
-		info, err = c.h.objects.Copy(c.ctx, c.bucket.ID, c.key, src, headers)
+	err = c.copying(use, func(ctx context.Context) (err error) {
+		info, err = c.h.objects.Copy(ctx, c.bucket.ID, c.key, src, headers)
 		if errors.Is(err, auth.ErrUnknownAlgorithm) { // the content must be read
 			c.recomputeAs(algo, &src)
-			info, err = c.h.objects.Copy(c.ctx, c.bucket.ID, c.key, src, headers)
+			info, err = c.h.objects.Copy(ctx, c.bucket.ID, c.key, src, headers)
 		}
 		return err
 	})
@@ -259,7 +268,7 @@ func (c *call) uploadPartCopy() error {
 	if err != nil {
 		return err
 	}
-	src, _, err := c.copyFrom()
+	src, use, err := c.copyFrom()
 	if err != nil {
 		return err
 	}
@@ -278,8 +287,8 @@ func (c *call) uploadPartCopy() error {
 	}
 	src.Body = func(r io.Reader) object.Body { return c.recompute(r, algo, "") }
 	var part object.PartInfo
-	err = c.keepAlive(func() (err error) {
-		part, err = c.h.objects.CopyPart(c.ctx, c.bucket.ID, c.key, id, n, src)
+	err = c.copying(use, func(ctx context.Context) (err error) {
+		part, err = c.h.objects.CopyPart(ctx, c.bucket.ID, c.key, id, n, src)
 		return err
 	})
 	if err != nil {

@@ -24,12 +24,13 @@ const (
 	downloadWait = 20 * time.Second
 )
 
-// checkReadThroughOff lets only owners write without the checks of a read-through.
+// checkReadThroughOff lets only owners write without the checks of a read-through, and not those who
+// have a presigned URL of an owner.
 func (c *call) checkReadThroughOff() error {
 	if c.bucket.Source == nil || !c.op.writes || c.sourceOf(&c.bucket) != nil {
 		return nil
 	}
-	if g, _ := c.bucket.Grant(c.signer.ID); g.Owner {
+	if g, _ := c.bucket.Grant(c.signer.ID); g.Owner && c.verified.Link == "" {
 		return nil
 	}
 	return refuse("AccessDenied", "Only a key with the grant owner may write with read-through off.")

@@ -148,6 +148,26 @@ func TestPresignedV2(t *testing.T) {
 	}
 }
 
+// TestLinksKeepReadThrough: an owner may write with read-through off, but not who has a link of that owner.
+func TestLinksKeepReadThrough(t *testing.T) {
+	w := newWorld(t)
+	b := w.store.buckets["bucket"]
+	b.Source = &bucket.Source{}
+	w.store.buckets["bucket"] = b
+	a := ask{method: "PUT", target: "/bucket/a", headers: []string{"X-Granary-Read-Through: off"}}
+	if resp := w.do(a); resp.StatusCode != 200 {
+		t.Errorf("the owner: %s", text(resp))
+	}
+	s := auth.Signer{Key: adminKey, Secret: "admin-secret", Region: region, Service: "s3"}
+	q, err := s.Presign(&auth.Request{Method: a.method, Path: a.target, Host: "s3.example.org"}, w.env.wall,
+		time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.target, a.key = a.target+"?"+q, "-"
+	w.refused(403, "AccessDenied", a)
+}
+
 func presign(t *testing.T, s auth.Signer, at time.Time) string {
 	q, err := s.Presign(&auth.Request{Method: "GET", Path: "/bucket/a", Host: "s3.example.org",
 		Header: map[string][]string{}}, at, time.Hour)

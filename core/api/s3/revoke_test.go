@@ -84,3 +84,19 @@ func TestCreateBucketCanBeRevoked(t *testing.T) {
 		t.Errorf("%d, ran with the key %q", resp.StatusCode, u.Key)
 	}
 }
+
+// TestCopyNeedsItsSource: a copy is no longer allowed when its source may not be read any more.
+func TestCopyNeedsItsSource(t *testing.T) {
+	w := newWorld(t)
+	w.put("a", "hello")
+	resp := w.do(ask{method: "PUT", target: "/bucket/b", headers: []string{"X-Amz-Copy-Source: bucket/a"}})
+	if resp.StatusCode != http.StatusOK {
+		t.Fatal(text(resp))
+	}
+	for resource, want := range map[string]bool{"/a": false, "/b": true} {
+		w.setPolicy(allowed("Deny", adminKey, "s3:GetObject", resource))
+		if b := w.store.buckets["bucket"]; w.store.use.Allowed(&b) != want {
+			t.Errorf("after reading %s is denied: allowed %v", resource, !want)
+		}
+	}
+}
