@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/syslog"
+	"net/http"
 	"os"
 	"time"
 
@@ -39,8 +40,20 @@ func OpenAudit(c config.Audit, log *Log) (*Audit, error) {
 	return &Audit{out, log}, nil
 }
 
+// Bounds of a text that a client chose, in bytes. Long lines would let a few requests push all others out of
+// the files.
+const (
+	textMax     = 2 << 10
+	strangerMax = 200 // in a request that has no valid signature, and is refused
+)
+
 // Write writes an entry. It is an audit.Sink.
 func (a *Audit) Write(e audit.Entry) {
+	if !e.Verified && e.Status >= http.StatusBadRequest {
+		e.Clip(strangerMax)
+	} else {
+		e.Clip(textMax)
+	}
 	line, err := json.Marshal(struct {
 		Time string `json:"time"`
 		audit.Entry

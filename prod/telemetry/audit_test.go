@@ -43,6 +43,27 @@ func TestAuditFiles(t *testing.T) {
 	}
 }
 
+// TestLongTexts: no client makes long lines in the audit or the log. The longest name of an object is kept.
+func TestLongTexts(t *testing.T) {
+	log, out := newLog(t, LogOptions{})
+	path, long := filepath.Join(t.TempDir(), "audit"), strings.Repeat("x", 64<<10)
+	a, err := OpenAudit(config.Audit{File: path, SizeMax: 1 << 20}, log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	a.Write(audit.Entry{Key: long, Operation: long, Bucket: long, Object: long, Source: long, Status: 400})
+	a.Write(audit.Entry{Verified: true, Object: long, Status: 400})
+	raw, err := os.ReadFile(path)
+	stranger, known, _ := strings.Cut(string(raw), "\n")
+	if err != nil || len(stranger) > 1200 || len(known) > 2200 || !strings.Contains(known, long[:1024]) {
+		t.Errorf("lines of %d and %d bytes, %v", len(stranger), len(known), err)
+	}
+	if log.Std("connection").Write([]byte(long)); out.Len() > 2200 {
+		t.Errorf("a line of %d bytes in the log", out.Len())
+	}
+}
+
 // TestAuditReopen: a program that rotates files renames this one. After Reopen there is a new one.
 func TestAuditReopen(t *testing.T) {
 	log, out := newLog(t, LogOptions{})

@@ -161,8 +161,8 @@ type lineWriter struct {
 	msg string
 }
 
-// Write logs one line.
+// Write logs one line. It may quote a client, so a long one is cut.
 func (w lineWriter) Write(p []byte) (int, error) {
-	w.log.Warn(w.msg, "text", strings.TrimSpace(string(p)))
+	w.log.Warn(w.msg, "text", strings.TrimSpace(string(p[:min(len(p), textMax)])))
 	return len(p), nil
 }

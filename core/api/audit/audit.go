@@ -1,7 +1,11 @@
 // Package audit has what the endpoints of a node tell of each request that they answered: who did what.
 package audit
 
-import "granary/core/auth"
+import (
+	"strings"
+
+	"granary/core/auth"
+)
 
 // Entry is one request.
 type Entry struct {
@@ -12,6 +16,8 @@ type Entry struct {
 	Operation string `json:"operation"`          // of S3 or K2V; of the admin API its method and URI
 	Bucket    string `json:"bucket,omitempty"`   // its name
 	Object    string `json:"object,omitempty"`   // its key; K2V: the partition key
+	Source    string `json:"source,omitempty"`   // of a copy, as the request names it
+	Batch     bool   `json:"batch,omitempty"`    // it is one object of a request, which has an entry too
 	Status    int    `json:"status"`             // of HTTP
 	Error     string `json:"error,omitempty"`    // the code of a refusal by S3 or the admin API
 	Received  int64  `json:"received,omitempty"` // bytes of the request's body
@@ -23,6 +29,13 @@ func (e *Entry) SignedBy(verified auth.KeyID, r auth.Request) {
 	e.Key, e.Verified = string(verified), verified != ""
 	if !e.Verified {
 		e.Key = string(auth.Claimed(&r))
+	}
+}
+
+// Clip cuts each text that a client chose to so many bytes.
+func (e *Entry) Clip(most int) {
+	for _, text := range [...]*string{&e.Key, &e.Operation, &e.Bucket, &e.Object, &e.Source} {
+		*text = strings.Clone((*text)[:min(len(*text), most)])
 	}
 }
 

@@ -3,7 +3,6 @@ package audit
 import (
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"granary/core/rt"
@@ -46,13 +45,14 @@ func NewRecent(env rt.Env) *Recent { return &Recent{env: env, lock: env.NewLock(
 
 // Add counts a request. It is a Sink. A missing object and a failed condition are answers, and no refusals.
 func (r *Recent) Add(e Entry) {
+	if e.Batch {
+		return
+	}
 	refused := e.Status >= 400 && e.Status != http.StatusNotFound && e.Status != http.StatusPreconditionFailed
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	if refused {
-		for _, text := range []*string{&e.Key, &e.Operation, &e.Bucket, &e.Object} {
-			*text = strings.Clone((*text)[:min(len(*text), textMax)])
-		}
+		e.Clip(textMax)
 		r.refusals = append(r.refusals[max(0, len(r.refusals)+1-refusalsMax):], Refusal{r.env.Wall(), e})
 	}
 	if e.API != "s3" && e.API != "k2v" {

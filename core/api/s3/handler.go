@@ -272,8 +272,10 @@ func (c *call) account() {
 // entry is what the audit hears of the request.
 func (c *call) entry() audit.Entry {
 	e := audit.Entry{API: "s3", From: c.http.RemoteAddr, Operation: c.opName,
-		Bucket: c.bucketName, Object: string(c.key), Status: c.status, Error: c.refusal, Sent: c.sent}
+		Bucket: c.bucketName, Object: string(c.key), Source: c.fields.Get("X-Amz-Copy-Source"),
+		Status: c.status, Error: c.refusal, Sent: c.sent}
 	e.SignedBy(c.verified.Key, c.signed())
+	e.Key = cmp.Or(e.Key, string(c.signer.ID)) // that of a form
 	if c.body != nil {
 		e.Received = c.body.read
 	}

@@ -95,7 +95,24 @@ func (c *call) deleteObjects() error {
 	}
 	c.deletePlain(&list, c.deletable(&list, plain, done), done)
 	c.deleteMatching(&list, c.deletable(&list, conditional, done), done)
+	c.auditDeletions(&list, done)
 	return c.document(func(d *doc) { list.result(d, done) })
+}
+
+// auditDeletions tells the audit what became of each object.
+func (c *call) auditDeletions(list *deleteList, done []deletion) {
+	if c.h.audit == nil {
+		return
+	}
+	e := c.entry()
+	e.Batch, e.Received = true, 0
+	for i, d := range done {
+		e.Object, e.Status, e.Error = list.objects[i].key, http.StatusNoContent, ""
+		if d.failure != nil {
+			e.Status, e.Error = d.failure.status, d.failure.name
+		}
+		c.h.audit(e)
+	}
 }
 
 // deletion is what became of an object of a DeleteObjects.

@@ -1,0 +1,39 @@
+package s3
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"granary/core/api/audit"
+)
+
+// TestAuditNamesAll: the audit has the source of a copy, each object of a DeleteObjects, and the key that a
+// form claims.
+func TestAuditNamesAll(t *testing.T) {
+	w := newWorld(t)
+	w.put("a", "hello")
+	w.setPolicy(allowed("Deny", adminKey, "s3:DeleteObject", "/b"))
+	var got []string
+	w.h.audit = func(e audit.Entry) {
+		got = append(got, fmt.Sprintln(e.Key, e.Verified, e.Operation, e.Object, e.Source, e.Batch, e.Status))
+	}
+	w.do(ask{method: "PUT", target: "/bucket/b", headers: []string{"X-Amz-Copy-Source: bucket/a"}})
+	w.do(ask{method: "POST", target: "/bucket?delete",
+		body: "<Delete><Object><Key>a</Key></Object><Object><Key>b</Key></Object></Delete>"})
+	form, k := w.form(formAsk{fields: []string{"key=up/a"}}), w.store.keys[adminKey]
+	k.Secret = "another"
+	w.store.keys[adminKey] = k
+	w.serve(form)
+	want := []string{
+		"GKADMIN true CopyObject b bucket/a false 200\n",
+		"GKADMIN true DeleteObjects a  true 204\n",
+		"GKADMIN true DeleteObjects b  true 403\n",
+		"GKADMIN true DeleteObjects   false 200\n",
+		"GKADMIN false PostObject up/a  false 403\n",
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("(-want +got)\n%s", diff)
+	}
+}
