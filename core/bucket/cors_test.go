@@ -8,6 +8,7 @@ import (
 
 	"granary/core/bucket"
 	"granary/core/cors"
+	"granary/core/fair"
 	"granary/core/quorum"
 )
 
@@ -94,4 +95,30 @@ func TestUnknownBucketsAreLimited(t *testing.T) {
 	if denied < 20 || denied > 25 || denied+refused != 100 {
 		t.Errorf("%d confirmed, %d refused", denied, refused)
 	}
+}
+
+// TestConfirmationsAreShared: an address that uses up its confirmations leaves some to another address.
+// Files of one folder leave some to another folder.
+func TestConfirmationsAreShared(t *testing.T) {
+	w, asked := newTown(t, 10), 0
+	w.both(make([]int, 102), func(ctx context.Context, s *bucket.Store) error {
+		from := func(a string) context.Context { return fair.With(ctx, fair.Client{Address: a}) }
+		switch asked++; asked {
+		case 101:
+			if _, err := s.CORS(from("b"), "nowhere"); !errors.Is(err, bucket.ErrNoSuchBucket) {
+				t.Errorf("another address: %v", err)
+			}
+		case 102:
+			if _, err := s.ReadFile(ctx, "accounts/a"); !errors.Is(err, bucket.ErrNoSuchFile) {
+				t.Errorf("a file of another folder: %v", err)
+			}
+		default:
+			if asked%2 == 0 {
+				s.CORS(from("a"), "nowhere")
+			} else {
+				s.ReadFile(ctx, "challenges/a")
+			}
+		}
+		return nil
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"strings"
 	"time"
 
@@ -48,15 +49,15 @@ func (f fileRow) Join(o fileRow) fileRow { return fileRow{State: f.State.Join(o.
 
 func (f fileRow) stamp() hlc.Stamp { return f.State.Stamp }
 
-// ReadFile returns a file. A quorum confirms that a file does not exist; the rate limiter bounds that, since
-// unknown clients may have caused the request.
+// ReadFile returns a file. A quorum confirms that a file does not exist; the rate limiter bounds that
+// for each folder, since unknown clients may have caused the request.
 func (s *Store) ReadFile(ctx context.Context, name string) (File, error) {
 	if err := s.tables.Fresh(ctx); err != nil {
 		return File{}, fmt.Errorf("file %.80q: %w", name, err)
 	}
 	row, err := local(s, s.rows.files, name)
 	if err == nil && !row.State.Value.Live {
-		if err := s.limitConfirmation("file", name); err != nil {
+		if err := s.limitConfirmation(ctx, "file in "+path.Dir(name), path.Base(name)); err != nil {
 			return File{}, err
 		}
 		row, err = readQuorum(ctx, s, s.rows.files, "file", name)

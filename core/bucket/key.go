@@ -116,7 +116,7 @@ func (s *Store) Key(ctx context.Context, id KeyID) (Key, error) {
 	}
 	k, ok := row.key(id)
 	if !ok {
-		if err := s.limitConfirmation("access key", string(id)); err != nil {
+		if err := s.limitConfirmation(ctx, "access key", string(id)); err != nil {
 			return Key{}, err
 		}
 		if row, err = readQuorum(ctx, s, s.rows.keys, "key", string(id)); err != nil {

@@ -22,9 +22,9 @@ import (
 	"granary/core/website"
 )
 
-// confirmRate is how many negative answers a second are confirmed for all requests that have proved no
-// identity: those with an unknown key, and CORS preflight requests.
-const confirmRate = 20
+// confirmRate is how many negative answers of one kind are confirmed a second, for all requests that have
+// proved no identity: those with an unknown key, and CORS preflight requests. One address gets half.
+const confirmRate = 40
 
 // Objects is what the deletion of a bucket needs of its content.
 type Objects interface {
@@ -197,7 +197,7 @@ func (s *Store) ByName(ctx context.Context, name string) (Bucket, error) {
 // CORS returns a bucket's CORS rules, for a request that has proved no identity: the rate limiter bounds the
 // confirmations that a bucket does not exist.
 func (s *Store) CORS(ctx context.Context, name string) (cors.Rules, error) {
-	b, err := s.find(ctx, name, func() error { return s.limitConfirmation("bucket", name) })
+	b, err := s.find(ctx, name, func() error { return s.limitConfirmation(ctx, "bucket", name) })
 	return b.CORS, err
 }
 
@@ -238,8 +238,12 @@ func (s *Store) find(ctx context.Context, name string, mayAsk func() error) (Buc
 
 // limitConfirmation counts a confirmation for a request that has proved no identity, and refuses it beyond
 // the rate limit.
-func (s *Store) limitConfirmation(what, name string) error {
-	if _, ok := s.limiter.Reserve("", 1, 0); ok {
+func (s *Store) limitConfirmation(ctx context.Context, what, name string) error {
+	_, ok := s.limiter.Reserve(what+" for "+fair.Of(ctx).Address, 2, 0)
+	if ok {
+		_, ok = s.limiter.Reserve(what, 1, 0)
+	}
+	if ok {
 		return nil
 	}
 	s.env.Count("confirmations_refused_total", 1)

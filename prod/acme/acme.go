@@ -9,24 +9,47 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
+	"time"
 
 	"github.com/caddyserver/certmagic"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
 	"granary/core/bucket"
+	"granary/core/fair"
+	"granary/core/rt"
+	"granary/prod/inbound"
 )
 
 // Protocol is the ALPN protocol of the authority's TLS challenge. An endpoint offers it beside its own
 // protocols.
 const Protocol = "acme-tls/1"
 
+const (
+	// nameMax is the length of the longest host name (RFC 1035 §2.3.4).
+	nameMax = 253
+	// waitingMax bounds the handshakes that wait for a certificate. They go on when their connection ends.
+	waitingMax = 512
+	// A node orders a name ordersMax times at once, and then once in each orderCost. Any client can cause an
+	// order, and the authority limits those of all names together.
+	ordersMax = 5
+	orderCost = 15 * time.Minute
+)
+
+// Refusals of a handshake or an order.
+var (
+	errName    = errors.New("the client asks for a name that is too long")
+	errWaiting = errors.New("too many connections of this address wait for a certificate")
+)
+
 // Options say where certificates come from. All fields but Root must be set.
 type Options struct {
+	Env       rt.Env
 	Directory string // URL of the authority's directory
 	Email     string // address to which the authority reports problems
 	// Root is a PEM file with the root certificates of the authority. Empty: the system's.
@@ -45,6 +68,9 @@ type Certificates struct {
 	cache  *certmagic.Cache
 	config *certmagic.Config
 	issuer *certmagic.ACMEIssuer
+
+	waiting *fair.Semaphore
+	orders  *fair.Limiter // by name, in seconds
 }
 
 // New returns the certificates of a node. It sends no request yet.
@@ -61,12 +87,14 @@ func New(o Options) (*Certificates, error) {
 	}
 	log := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zapcore.EncoderConfig{MessageKey: "message",
 		NameKey: "of"}), zapcore.AddSync(o.Log), zap.WarnLevel))
-	c := &Certificates{}
+	c := &Certificates{waiting: fair.NewSemaphore(o.Env, waitingMax),
+		orders: fair.NewLimiter(o.Env, 1, ordersMax*orderCost)}
 	c.cache = certmagic.NewCache(certmagic.CacheOptions{Logger: log,
 		GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return c.config, nil }})
 	c.config = certmagic.New(c.cache, certmagic.Config{Logger: log, Storage: &storage{files: o.Files},
 		DisableStorageCheck: true, // the check leaves a file with a new name each time
-		OnDemand:            &certmagic.OnDemandConfig{DecisionFunc: o.Allow}})
+		OnDemand:            &certmagic.OnDemandConfig{DecisionFunc: o.Allow},
+		ShouldEmitFunc:      func(event string) bool { return event == ordering }, OnEvent: c.limitOrders})
 	c.issuer = certmagic.NewACMEIssuer(c.config, certmagic.ACMEIssuer{CA: o.Directory, Email: o.Email,
 		Agreed: true, TrustedRoots: roots, Logger: log, ListenHost: o.Host,
 		AltTLSALPNPort: o.TLSPort, DisableTLSALPNChallenge: o.TLSPort == 0,
@@ -75,9 +103,33 @@ func New(o Options) (*Certificates, error) {
 	return c, nil
 }
 
+// ordering is the event before each order of a certificate. An error prevents the order.
+const ordering = "cert_obtaining"
+
+// limitOrders refuses the order of a name that was ordered too often.
+func (c *Certificates) limitOrders(_ context.Context, event string, data map[string]any) error {
+	if event != ordering {
+		return nil
+	}
+	name := fmt.Sprint(data["identifier"])
+	if wait, ok := c.orders.Reserve(name, int(orderCost.Seconds()), 0); !ok {
+		return fmt.Errorf("%s was ordered too often: see whether the name leads to this cluster; the next "+
+			"order is possible in %v, or after a restart", name, wait.Round(time.Second))
+	}
+	return nil
+}
+
 // Get returns the certificate for a client, or for a TLS challenge of the authority. The first client of a
 // name waits until the authority has issued it.
 func (c *Certificates) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if len(hello.ServerName) > nameMax {
+		return nil, errName
+	}
+	client := fair.Client{Address: inbound.Network(hello.Conn.RemoteAddr()).String()}
+	if !c.waiting.TryShare(client, 1) {
+		return nil, errWaiting
+	}
+	defer c.waiting.Release(client, 1)
 	return c.config.GetCertificate(hello)
 }
 

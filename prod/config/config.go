@@ -199,7 +199,7 @@ func Default() Config {
 		Data:  Data{Folder: DefaultFolder, Fsync: true},
 		Peers: Peers{},
 		S3: S3{
-			Listen: "127.0.0.1:3900", Region: "us-east-1", SignatureV2: "links", HeaderMax: 64 << 10,
+			Listen: "127.0.0.1:3900", Region: "us-east-1", SignatureV2: "links", HeaderMax: 32 << 10,
 			HeaderTimeout: 10 * time.Second, StallTimeout: 30 * time.Second,
 			IdleTimeout: 2 * time.Minute, ConnectionsMax: 4096, BucketsMax: 100,
 		},

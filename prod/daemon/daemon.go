@@ -29,6 +29,7 @@ import (
 	"granary/prod/bolt"
 	"granary/prod/config"
 	"granary/prod/diskfs"
+	"granary/prod/inbound"
 	"granary/prod/outbound"
 	"granary/prod/sched"
 	"granary/prod/tcp"
@@ -295,7 +296,7 @@ func (d *Daemon) serve() {
 func (d *Daemon) serveAt(l net.Listener, s *http.Server) {
 	d.servers = append(d.servers, s)
 	go func() {
-		if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		if err := inbound.Serve(s, l); !errors.Is(err, http.ErrServerClosed) {
 			d.failed <- fmt.Errorf("serve at %s: %w", l.Addr(), err)
 		}
 	}()

@@ -31,24 +31,33 @@ const (
 // ServeHTTP implements http.Handler.
 func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer e.env.Watch()
-	if r.TLS == nil && !e.plain && !e.proxies.Near(r) {
-		http.Error(w, "This port takes plain HTTP only from trusted proxies: connect by one of them. "+
-			"Operators: see s3.trusted_proxies and s3.plain_http.", http.StatusForbidden)
-		return
-	}
-	e.proxies.SetClient(r)
 	s := &stalling{ResponseWriter: w, control: http.NewResponseController(w), stall: e.stall}
 	s.allowWrite() // the deadline of the previous request may have passed
 	if r.Body == nil || r.Body == http.NoBody {
 		if r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1) {
 			w.WriteHeader(http.StatusContinue) // net/http sends none for an empty body; botocore waits for it
 		}
-		e.next.ServeHTTP(s, r)
+		e.serve(s, r)
 	} else {
 		e.serveBody(s, r)
 	}
 	// net/http writes the rest of the answer.
 	s.control.SetWriteDeadline(time.Now().Add(2 * e.stall))
+}
+
+// serve refuses a request, or passes it on. The deadlines are set.
+func (e *edge) serve(w http.ResponseWriter, r *http.Request) {
+	switch {
+	case r.TLS == nil && !e.plain && !e.proxies.Near(r):
+		http.Error(w, "This port takes plain HTTP only from trusted proxies: connect by one of them. "+
+			"Operators: see s3.trusted_proxies and s3.plain_http.", http.StatusForbidden)
+	case len(r.Header) > inbound.FieldsMax:
+		w.Header().Set("Connection", "close")
+		http.Error(w, "The request has too many header fields.", http.StatusRequestHeaderFieldsTooLarge)
+	default:
+		e.proxies.SetClient(r)
+		e.next.ServeHTTP(w, r)
+	}
 }
 
 // serveBody serves a request with a body. The handler gets a copy of the request, whose body moves the
@@ -59,7 +68,7 @@ func (e *edge) serveBody(s *stalling, r *http.Request) {
 	body := &stallingBody{body: r.Body, s: s}
 	inner := r.WithContext(r.Context())
 	inner.Body = body
-	e.next.ServeHTTP(s, inner)
+	e.serve(s, inner)
 	if body.ended {
 		return
 	}

@@ -147,6 +147,9 @@ func (l *listeners) tlsConfig(what, cert, secret string, protocols []string) (*t
 		}
 		conf.GetCertificate = files.get
 	}
+	if slices.Contains(protocols, "h2") {
+		limitHTTP2(conf)
+	}
 	return conf, nil
 }
 
@@ -225,6 +228,7 @@ func (d *Daemon) server(name string, h http.Handler, s config.S3) *http.Server {
 		Protocols:         protocols,
 		ErrorLog:          log.New(d.log.Std(name+" connection"), "", 0),
 		BaseContext:       func(net.Listener) context.Context { return d.env.Background() },
-		ConnState:         inbound.Track,
+
+		DisableGeneralOptionsHandler: true, // it would go past the edge
 	}
 }

@@ -6,12 +6,14 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"granary/core/fair"
 	"granary/prod/acme"
 	"granary/prod/config"
+	"granary/prod/inbound"
 )
 
 // listenWeb opens the listeners for browsers.
@@ -39,7 +41,7 @@ func (d *Daemon) serveWeb() {
 	s.Protocols.SetHTTP2(true)
 	// Go's defaults let each connection hold 2 MiB. A site takes no bodies.
 	s.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: 100, MaxReadFrameSize: 16 << 10,
-		MaxReceiveBufferPerConnection: 64 << 10}
+		MaxReceiveBufferPerConnection: 64 << 10, WriteByteTimeout: d.opts.Config.S3.StallTimeout}
 	d.serveAt(d.listeners.web, s)
 	if d.listeners.http != nil {
 		var h http.Handler = http.HandlerFunc(d.toTLS)
@@ -49,6 +51,23 @@ func (d *Daemon) serveWeb() {
 		limits := d.opts.Config.S3
 		limits.PlainHTTP = true
 		d.serveAt(d.listeners.http, d.server("web", h, limits))
+	}
+}
+
+// http2Max is the number of connections of an address beyond which new ones get HTTP/1.1. One of HTTP/2 can
+// hold several times as much memory, and a browser needs one for each site.
+const http2Max = 32
+
+// limitHTTP2 offers no HTTP/2 to an address with many connections.
+func limitHTTP2(conf *tls.Config) {
+	without := conf.Clone()
+	without.NextProtos = slices.DeleteFunc(slices.Clone(conf.NextProtos),
+		func(p string) bool { return p == "h2" })
+	conf.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
+		if inbound.Held(h.Conn) > http2Max {
+			return without, nil
+		}
+		return nil, nil
 	}
 }
 
@@ -84,7 +103,7 @@ func (d *Daemon) openACME() (err error) {
 		return nil
 	}
 	at := by.Addr().(*net.TCPAddr)
-	o := acme.Options{Directory: c.ACME.Directory, Email: c.ACME.Email, Root: c.ACME.Root,
+	o := acme.Options{Env: d.env, Directory: c.ACME.Directory, Email: c.ACME.Email, Root: c.ACME.Root,
 		Files: d.node.Buckets(), Allow: d.serves, Log: d.log.Std("certificates"), TLSPort: at.Port}
 	if !at.IP.IsUnspecified() {
 		o.Host = at.IP.String()

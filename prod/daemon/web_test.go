@@ -1,12 +1,14 @@
 package daemon
 
 import (
+	"crypto/tls"
 	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"testing"
+	"time"
 
 	"granary/core/api/audit"
 	"granary/core/fair"
@@ -46,6 +48,33 @@ func TestSitesShareRatesAndAudit(t *testing.T) {
 	slowed := func(r audit.Refusal) bool { return r.API == "web" && r.Error == "SlowDown" }
 	if got := d.recent.Refusals(); !slices.ContainsFunc(got, slowed) {
 		t.Errorf("refusals: %+v", got)
+	}
+}
+
+// TestHTTP2IsBounded: an address gets HTTP/2 for its first connections, and HTTP/1.1 for more. A client that
+// takes nothing is cut.
+func TestHTTP2IsBounded(t *testing.T) {
+	opts := options(t.TempDir())
+	conf := &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
+	opts.Config.Web.Listen = "127.0.0.1:0"
+	opts.Config.Web.TLSCert, opts.Config.Web.TLSKey, conf.RootCAs = selfSigned(t)
+	opts.Config.S3.HeaderTimeout = time.Hour
+	d := start(t, opts)
+	for i := 1; i <= http2Max+1; i++ {
+		c, err := tls.Dial("tcp", d.listeners.web.Addr().String(), conf)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if got := c.ConnectionState().NegotiatedProtocol; (got == "h2") != (i <= http2Max) {
+			t.Errorf("connection %d speaks %s", i, got)
+		}
+	}
+	cuts := func(s *http.Server) bool {
+		return s.HTTP2 != nil && s.HTTP2.WriteByteTimeout == opts.Config.S3.StallTimeout
+	}
+	if !slices.ContainsFunc(d.servers, cuts) {
+		t.Error("writes by HTTP/2 have no deadline")
 	}
 }
 

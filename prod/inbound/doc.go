@@ -9,5 +9,7 @@
 // A connection is idle until the whole header of its first request has come, and between requests. An address
 // is one of IPv4, or a /64 network of IPv6. All clients of a Unix socket are one address.
 //
+// [Serve] runs an HTTP server at such a listener.
+//
 // [Proxies] are believed when they say whom a request is from, by headers or by the PROXY protocol.
 package inbound

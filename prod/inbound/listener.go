@@ -3,7 +3,6 @@ package inbound
 import (
 	"errors"
 	"net"
-	"net/http"
 
 	"github.com/pires/go-proxyproto"
 
@@ -60,21 +59,36 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// Track is the http.Server.ConnState of servers at a Listener. It finds out which connections are idle.
-func Track(c net.Conn, state http.ConnState) {
-	if state == http.StateActive || state == http.StateIdle {
-		SetIdle(c, state == http.StateIdle)
+// SetIdle says whether a new connection may evict one of a Listener. c may wrap that, as a *tls.Conn does.
+func SetIdle(c net.Conn, idle bool) {
+	if p := placeOf(c); p != nil {
+		p.SetIdle(idle)
 	}
 }
 
-// SetIdle says whether a new connection may evict one of a Listener. c may wrap that, as a *tls.Conn does.
-func SetIdle(c net.Conn, idle bool) {
+// Held returns how many places the address of a connection holds. c is as for SetIdle.
+func Held(c net.Conn) int {
+	p := placeOf(c)
+	if p == nil {
+		return 0
+	}
+	p.places.mu.Lock()
+	defer p.places.mu.Unlock()
+	if p.holder == nil {
+		return 0
+	}
+	return p.holder.taken
+}
+
+// placeOf returns the place of a connection; nil if it is not from a Listener.
+func placeOf(c net.Conn) *Place {
 	switch c := c.(type) {
 	case *conn:
-		c.place.SetIdle(idle)
+		return c.place
 	case *proxyproto.Conn:
-		SetIdle(c.Raw(), idle)
+		return placeOf(c.Raw())
 	case interface{ NetConn() net.Conn }:
-		SetIdle(c.NetConn(), idle)
+		return placeOf(c.NetConn())
 	}
+	return nil
 }

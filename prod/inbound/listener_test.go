@@ -25,12 +25,12 @@ func serve(t *testing.T, most int, proxies ...netip.Prefix) (l *Listener, wait c
 	}
 	l = &Listener{Listener: tcp, Places: NewPlaces(Options{Max: most}), Proxies: proxies}
 	wait, idle = make(chan bool), make(chan net.Conn, 100)
-	track := func(c net.Conn, state http.ConnState) {
-		if Track(c, state); state == http.StateIdle {
+	hook := func(c net.Conn, state http.ConnState) {
+		if state == http.StateIdle {
 			idle <- c
 		}
 	}
-	s := &http.Server{ConnState: track, Handler: http.HandlerFunc(
+	s := &http.Server{ConnState: hook, Handler: http.HandlerFunc(
 		func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/wait" {
 				w.WriteHeader(http.StatusOK)
@@ -41,7 +41,7 @@ func serve(t *testing.T, most int, proxies ...netip.Prefix) (l *Listener, wait c
 			host, _, _ := net.SplitHostPort(r.RemoteAddr)
 			io.WriteString(w, host)
 		})}
-	go s.Serve(l)
+	go Serve(s, l)
 	t.Cleanup(func() { s.Close() })
 	return l, wait, idle
 }

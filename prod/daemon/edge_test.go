@@ -1,0 +1,78 @@
+package daemon
+
+import (
+	"bufio"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/prod/inbound"
+)
+
+// fields returns so many lines of a header.
+func fields(n int) (text string) {
+	for i := range n {
+		text += fmt.Sprintf("X-%d: a\r\n", i)
+	}
+	return text
+}
+
+// TestHeaderFields: a header with too many fields is refused before its end, also by TLS. The lines of
+// earlier requests and of bodies do not count.
+func TestHeaderFields(t *testing.T) {
+	for _, secure := range []bool{false, true} {
+		opts := options(t.TempDir())
+		opts.Config.S3.HeaderTimeout = time.Hour
+		conf := &tls.Config{ServerName: "127.0.0.1"}
+		if secure {
+			opts.Config.S3.TLSCert, opts.Config.S3.TLSKey, conf.RootCAs = selfSigned(t)
+		}
+		d := start(t, opts)
+		const head = "PUT /bucket/key HTTP/1.1\r\nHost: a\r\n"
+		allowed := head + fields(inbound.FieldsMax-2) + "Content-Length: 9000\r\n\r\n" +
+			strings.Repeat("\n", 9000)
+		for last, status := range map[string]int{
+			head + fields(inbound.FieldsMax+1):          http.StatusBadRequest,
+			head + fields(inbound.FieldsMax+1) + "\r\n": http.StatusRequestHeaderFieldsTooLarge,
+		} {
+			c, err := net.Dial("tcp", d.listeners.s3.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			if c.SetDeadline(time.Now().Add(waitMax)); secure {
+				c = tls.Client(c, conf)
+			}
+			in := bufio.NewReader(c)
+			if status == http.StatusBadRequest {
+				exchange(t, c, in, allowed, http.StatusForbidden)
+				exchange(t, c, in, allowed, http.StatusForbidden)
+			}
+			exchange(t, c, in, last, status)
+		}
+	}
+}
+
+// exchange sends a request, and compares the status of its answer.
+func exchange(t *testing.T, c net.Conn, in *bufio.Reader, request string, status int) {
+	t.Helper()
+	fmt.Fprint(c, request)
+	resp, err := http.ReadResponse(in, nil)
+	if err != nil {
+		t.Fatalf("%v, want %d", err, status)
+	}
+	if resp.Body.Close(); resp.StatusCode != status {
+		t.Fatalf("%s, want %d", resp.Status, status)
+	}
+}
+
+// TestEveryRequestPassesEdge: net/http answers no request by itself, without our deadlines, rates and audit.
+func TestEveryRequestPassesEdge(t *testing.T) {
+	d := start(t, options(t.TempDir()))
+	c := dialS3(t, d)
+	exchange(t, c, bufio.NewReader(c), "OPTIONS * HTTP/1.1\r\nHost: a\r\n\r\n", http.StatusBadRequest)
+}
