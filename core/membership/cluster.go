@@ -114,6 +114,7 @@ type Cluster struct {
 	// since when stragglers block reads; 0 if they do not
 	readsBlocked time.Duration
 	removals     removals
+	consents     consents
 	contested    hlc.Stamp // the newest at which others said something of this node
 	testimony    map[rt.NodeID]testimony
 	introduced   map[rt.NodeID]introduction
@@ -144,6 +145,9 @@ func Open(c Config) (*Cluster, error) {
 				return fmt.Errorf("cluster document: %w", err)
 			}
 			cl.doc = doc
+		}
+		if err := cl.consents.load(r); err != nil {
+			return err
 		}
 		cl.loadTokens(r)
 		c.Clock.Merge(cl.compliance.load(r, c.Env.Now()))
@@ -189,16 +193,17 @@ func (c *Cluster) Start(endpoint *rpc.Endpoint, agree Agreement) {
 	rpc.Handle(endpoint, methodGossip, c.handleGossip)
 	rpc.Handle(endpoint, methodJoin, c.handleJoin)
 	rpc.Handle(endpoint, methodConsent, c.handleConsent)
+	rpc.Handle(endpoint, methodRequests, c.handleRequests)
 	c.group.Keep("cluster gossip", c.runGossip)
 	c.group.Keep("cluster marks", c.runStoreLastHeard)
 }
 
 // Admits reports whether a key may connect: that of a member, or of an unexpired token.
-func (c *Cluster) Admits(peer rt.NodeID) bool { return c.permit(peer, methodJoin.Name()) }
+func (c *Cluster) Admits(peer rt.NodeID) bool { return c.permit(peer, methodJoin.Name(), 0) }
 
 // permit reports whether a peer may call a method. A member may call all methods, the key of a token only
-// cluster.join.
-func (c *Cluster) permit(peer rt.NodeID, method string) bool {
+// cluster.join, with few bytes.
+func (c *Cluster) permit(peer rt.NodeID, method string, bytes int64) bool {
 	c.lock.Lock()
 	m, ok := c.doc.Members.Get(peer)
 	until, issued := c.tokens[peer]
@@ -206,7 +211,7 @@ func (c *Cluster) permit(peer rt.NodeID, method string) bool {
 	if ok {
 		return !m.Removed
 	}
-	return issued && method == methodJoin.Name() && until.After(c.env.Wall())
+	return issued && method == methodJoin.Name() && bytes <= joinMax && until.After(c.env.Wall())
 }
 
 func (c *Cluster) route(peer rt.NodeID) (rpc.Route, bool) {

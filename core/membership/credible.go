@@ -76,8 +76,8 @@ func (c *Cluster) credibleProgress(id rt.NodeID, known, told migration.NodeProgr
 	lost := told.Lost && (known.Lost || c.absentFor(id, lossAfter))
 	told.Lost = false
 	first := migration.NodeProgress{Generation: 1, Store: told.Store}
-	isNew := known.Generation == 0 && reflect.DeepEqual(told, first) && len(told.Store) <= storeIDMax
-	if !isNew && !proved(id, told) {
+	isNew := known.Generation == 0 && reflect.DeepEqual(told, first)
+	if len(told.Store) > storeIDMax || !isNew && !proved(id, told) {
 		told = migration.NodeProgress{}
 	}
 	told.Lost = lost

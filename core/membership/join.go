@@ -35,6 +35,8 @@ var methodJoin = rpc.NewMethod[joinRequest, joinResponse]("cluster.join", rpc.Me
 const (
 	// joinTimeout bounds a whole join.
 	joinTimeout = 15 * time.Second
+	// joinMax bounds the request of a join, in bytes.
+	joinMax = 4 << 10
 	// partingTime is how long the connection of a used or expired token stays open, so that the answer can
 	// leave.
 	partingTime = 5 * time.Second
@@ -46,12 +48,17 @@ func joinProof(token, node rt.NodeID) []byte {
 	return append(msg, node[:]...)
 }
 
-// loadTokens reads the outstanding tokens. expireTokens removes the expired ones.
+// loadTokens reads the outstanding tokens. expireTokens removes the expired ones. Those of a store that was
+// restored from a copy count as expired: they may have been used since.
 func (c *Cluster) loadTokens(r kv.Reader) {
 	end := append(bytes.Clone(keyTokens[:len(keyTokens)-1]), keyTokens[len(keyTokens)-1]+1)
 	r.Ascend(keyTokens, end, func(k, v []byte) bool {
-		if raw := k[len(keyTokens):]; len(raw) == len(rt.NodeID{}) && len(v) == 8 {
-			c.tokens[rt.NodeID(raw)] = time.UnixMilli(int64(binary.BigEndian.Uint64(v))).UTC()
+		if raw := k[len(keyTokens):]; len(raw) == len(rt.NodeID{}) && len(v) >= 8 {
+			var until time.Time
+			if bytes.Equal(v[8:], c.storeID) {
+				until = time.UnixMilli(int64(binary.BigEndian.Uint64(v))).UTC()
+			}
+			c.tokens[rt.NodeID(raw)] = until
 		}
 		return true
 	})
@@ -80,7 +87,7 @@ func (c *Cluster) NewToken(ctx context.Context) (Token, error) {
 		return Token{}, fmt.Errorf("%w, at most %d: use some, or wait until they expire", ErrManyTokens,
 			tokensMax)
 	}
-	stored := binary.BigEndian.AppendUint64(nil, uint64(until.UnixMilli()))
+	stored := append(binary.BigEndian.AppendUint64(nil, uint64(until.UnixMilli())), c.storeID...)
 	err := c.store.Update(ctx, func(w kv.Writer) error { w.Put(tokenKey(key), stored); return nil })
 	if err != nil {
 		c.lock.Lock()
@@ -140,10 +147,12 @@ func (c *Cluster) useToken(ctx context.Context, key rt.NodeID) error {
 	until, ok := c.tokens[key]
 	delete(c.tokens, key)
 	c.lock.Unlock()
+	if ok {
+		c.disconnectLater(key)
+	}
 	if !ok || !until.After(now) {
 		return ErrTokenRefused
 	}
-	c.disconnectLater(key)
 	return c.store.Update(ctx, func(w kv.Writer) error { w.Delete(tokenKey(key)); return nil })
 }
 
@@ -154,6 +163,9 @@ func (r *joinRequest) check(from rt.NodeID) error {
 	}
 	if err := r.Member.Validate(); err != nil {
 		return err
+	}
+	if len(r.Store) > storeIDMax {
+		return fmt.Errorf("%w: the id of its store has %d bytes", ErrBadMember, len(r.Store))
 	}
 	if r.Role.Node != r.Node {
 		return fmt.Errorf("%w: node %s asks for a role of another", ErrUnsuitable, r.Node.Short())

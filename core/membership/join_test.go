@@ -4,10 +4,12 @@ import (
 	"context"
 	"crypto/ed25519"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"granary/core/layout"
 	"granary/core/rpc"
 	"granary/core/rt"
 	simnet "granary/sim/net"
@@ -156,6 +158,43 @@ func TestTokensAfterRestart(t *testing.T) {
 	if len(first.c.tokens) != 0 {
 		t.Errorf("%d tokens are left in the store", len(first.c.tokens))
 	}
+}
+
+// TestTokensOfRestoredStore: a store that was restored from a copy does not know which tokens were used.
+func TestTokensOfRestoredStore(t *testing.T) {
+	w := newTestCluster(t, 3, 2)
+	w.found(3, 0)
+	first := w.machines[0]
+	token := w.token(first)
+	first.env.Kill()
+	first.store = []byte("restored")
+	w.boot(first)
+	if err := w.on(w.machines[1], joinWith(token, w.machines[1])); !errors.Is(err, rpc.ErrIdentity) {
+		t.Errorf("a token of the former store: %v", err)
+	}
+}
+
+// TestJoinsAreSmall: the longest request of an honest node is let in. One that takes more memory is not, nor
+// one with a long id of a store.
+func TestJoinsAreSmall(t *testing.T) {
+	w := newTestCluster(t, 3, 2)
+	w.found(3, 0)
+	first, m := w.machines[0], w.machines[1]
+	token, name := w.token(first), strings.Repeat("a", layout.NameMax)
+	if first.c.permit(keyOf(token.Secret), methodJoin.Name(), joinMax+1) {
+		t.Error("a token may reserve any memory")
+	}
+	m.c.self = Member{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}
+	join := func(ctx context.Context, c *Cluster) error {
+		return c.JoinWith(ctx, token, layout.Role{Zone: layout.ZoneName(name),
+			Tags: slices.Repeat([]string{name}, layout.TagsMax)})
+	}
+	m.c.storeID = make([]byte, storeIDMax+1)
+	if err := w.on(m, join); !errors.Is(err, ErrBadMember) {
+		t.Errorf("a long id: %v", err)
+	}
+	m.c.storeID = m.c.storeID[1:]
+	w.must(m, join)
 }
 
 func TestTokensMax(t *testing.T) {

@@ -388,7 +388,7 @@ func TestThiefRemovesFew(t *testing.T) {
 	for _, m := range w.machines[:4] { // it may ask for all before it removes any
 		err := w.on(thief, func(ctx context.Context, c *Cluster) error {
 			_, err := methodConsent.Call(ctx, c.endpoint, w.machines[3].env.Self(),
-				&consentRequest{m.env.Self()})
+				c.signedRequest(m.env.Self()))
 			return err
 		})
 		if err == nil {
@@ -422,6 +422,98 @@ func TestThiefRemovesFew(t *testing.T) {
 	}
 }
 
+// tell has a liar send its document to a machine, with some nodes as removed.
+func (w *testCluster) tell(liar, to *machine, removed ...*machine) {
+	doc := liar.c.document()
+	for _, m := range removed {
+		doc = doc.Join(document{Members: members{}.With(m.env.Self(), membership{Removed: true})})
+	}
+	w.send(liar, to, doc)
+}
+
+// send has a liar send a document to a machine.
+func (w *testCluster) send(liar, to *machine, doc document) {
+	e := encode(doc)
+	_ = w.on(liar, func(ctx context.Context, c *Cluster) error {
+		_, err := methodGossip.Call(ctx, c.endpoint, to.env.Self(), &gossipRequest{Digest: e.digest, Doc: e.raw})
+		return err
+	})
+}
+
+// TestThiefAmongThree: of three nodes, the thief alone is a majority of those that are not concerned. A node
+// believes it about one other at most, and never about itself. So it can still remove the thief.
+func TestThiefAmongThree(t *testing.T) {
+	w := newTestCluster(t, 65, 3)
+	w.form(3)
+	a, b, thief := w.machines[0], w.machines[1], w.machines[2]
+	for range 2 {
+		w.tell(thief, b, a)
+		w.tell(thief, b, a, b)
+		w.run(removalsPer + time.Minute)
+	}
+	if b.c.doc.removed(b.env.Self()) {
+		t.Fatal("a node believes the thief that it is removed itself")
+	}
+	w.must(b, func(ctx context.Context, c *Cluster) error {
+		_, err := c.RemoveNow(ctx, thief.env.Self())
+		return err
+	})
+}
+
+// TestThiefNamesOthersToEach: a thief asks each node for the removal of two others, at once or in turn, and
+// has the nodes restarted. All together they remove a minority.
+func TestThiefNamesOthersToEach(t *testing.T) {
+	for _, how := range []string{"at once", "in turn", "with restarts"} {
+		w := newTestCluster(t, 66, 5)
+		w.form(5)
+		w.run(10 * time.Second)
+		honest, thief := w.machines[:4], w.machines[4]
+		for i, m := range honest {
+			victims := []*machine{honest[(i+1)%4], honest[(i+2)%4]}
+			for _, v := range victims {
+				thief.env.Go("ask", func() {
+					_, _ = methodConsent.Call(thief.env.Background(), thief.c.endpoint, m.env.Self(),
+						thief.c.signedRequest(v.env.Self()))
+				})
+			}
+			if how != "at once" {
+				w.run(5 * time.Second)
+				w.tell(thief, m, victims...)
+			}
+			for _, o := range honest {
+				if how == "with restarts" {
+					o.env.Kill()
+					w.boot(o)
+					w.run(5 * time.Second)
+				}
+			}
+		}
+		w.run(5 * time.Second)
+		gone := map[*machine]bool{}
+		for _, m := range honest {
+			w.tell(thief, m, honest...)
+			for _, o := range honest {
+				if m.c.doc.removed(o.env.Self()) {
+					gone[o] = true
+				}
+			}
+		}
+		if len(gone) > 2 || how != "at once" && len(gone) == 0 {
+			t.Errorf("%s: %d of 5 are removed somewhere", how, len(gone))
+		}
+	}
+}
+
+// TestLongStoreID: a member signs what it likes of itself. That does not make the document too long to send.
+func TestLongStoreID(t *testing.T) {
+	w := newLied(t, 67)
+	before := w.liar.c.document()
+	self, long := w.liar.env.Self(), make([]byte, 100_000)
+	after := before.Join(progressDelta(self, before.progressOf(self).WithStore(long)))
+	w.send(w.liar, w.honest[0], w.liar.c.signed(before, after))
+	w.check("a long id of a store")
+}
+
 // TestThiefCannotStay: a stolen node asks for consent all the time, and is removed all the same.
 func TestThiefCannotStay(t *testing.T) {
 	w := newTestCluster(t, 64, 5)
@@ -432,7 +524,7 @@ func TestThiefCannotStay(t *testing.T) {
 		thief.env.Go("ask", func() {
 			for thief.env.Sleep(thief.env.Background(), time.Millisecond) == nil {
 				_, _ = methodConsent.Call(thief.env.Background(), thief.c.endpoint, m.env.Self(),
-					&consentRequest{id})
+					thief.c.signedRequest(id))
 			}
 		})
 	}

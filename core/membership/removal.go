@@ -12,56 +12,27 @@ import (
 	"granary/core/codec"
 	"granary/core/hlc"
 	"granary/core/layout"
-	"granary/core/rpc"
 	"granary/core/rt"
 )
 
 const (
-	// consentFor is how long a consent to a removal is valid.
-	consentFor = time.Minute
-	// removalsPer is the time in which the removals that one member asks for are bounded.
-	removalsPer = time.Hour
 	// farewellTime bounds how long a node tries to tell a removed member of its removal.
 	farewellTime = time.Second
 	// repairEvery is the time between two attempts to replace the copies of removed nodes.
 	repairEvery = 30 * time.Second
 )
 
-// Kinds of errors of removals, for errors.Is.
-var (
-	ErrNoMajority   = errors.New("a majority of the other storage nodes must agree")
-	ErrManyRemovals = rpc.RegisterError("cluster.many_removals", errors.New(
-		"the node has asked for too many removals in an hour: ask another one"))
-	ErrNoVoter = rpc.RegisterError("cluster.no_voter", errors.New(
-		"only a storage node may remove members: run the command there"))
-)
-
-type consentRequest struct {
-	Node rt.NodeID `cbor:"1,keyasint"`
-}
-
-type consentResponse struct{}
-
-// methodConsent goes from the node that removes a member to another one: it agrees to the removal, without
-// which it would not believe in it.
-var methodConsent = rpc.NewMethod[consentRequest, consentResponse]("cluster.consent", rpc.Meta)
+// ErrNoMajority means that too few members have agreed to a removal.
+var ErrNoMajority = errors.New("a majority of the other storage nodes must agree")
 
 // removals has what this node knows of removals beyond its document. The cluster's lock guards it.
 type removals struct {
-	// asked has the removals for which each member got this node's consent, by the removed node.
-	asked map[rt.NodeID]map[rt.NodeID]askedRemoval
 	// parting are the removed members that are being told, told those that need not be.
 	parting, told map[rt.NodeID]bool
 }
 
-type askedRemoval struct {
-	at     time.Duration
-	stored bool // the node stored data
-}
-
 func newRemovals(doc document) removals {
-	r := removals{asked: map[rt.NodeID]map[rt.NodeID]askedRemoval{}, parting: map[rt.NodeID]bool{},
-		told: map[rt.NodeID]bool{}}
+	r := removals{parting: map[rt.NodeID]bool{}, told: map[rt.NodeID]bool{}}
 	for id, m := range doc.Members.All() {
 		r.told[id] = m.Removed
 	}
@@ -132,8 +103,9 @@ func (c *Cluster) remove(ctx context.Context, node rt.NodeID) (unheard []rt.Node
 		return nil, fmt.Errorf("node %s: %w: it makes the first one", node.Short(), ErrFounder)
 	}
 	others := slices.DeleteFunc(doc.members(), func(id rt.NodeID) bool { return id == node })
+	request := c.signedRequest(node)
 	agreed, err := c.askAll(ctx, others, func(ctx context.Context, id rt.NodeID) error {
-		_, err := methodConsent.Call(ctx, c.endpoint, id, &consentRequest{node})
+		_, err := methodConsent.Call(ctx, c.endpoint, id, request)
 		return err
 	})
 	if judges := doc.judges(node); !judges.Writes(in(agreed)) {
@@ -142,6 +114,7 @@ func (c *Cluster) remove(ctx context.Context, node rt.NodeID) (unheard []rt.Node
 				return nil, fmt.Errorf("node %s was not removed: %w", node.Short(), kind)
 			}
 		}
+		c.env.Warn("members have not agreed to a removal", "node", node.Short(), "err", err)
 		return nil, fmt.Errorf("node %s was not removed, and nothing changed: %w: %s", node.Short(),
 			ErrNoMajority, quorumGap(judges, in(agreed)))
 	}
@@ -186,49 +159,6 @@ func (c *Cluster) askAll(ctx context.Context, nodes []rt.NodeID, f func(context.
 	}
 	slices.SortFunc(good, rt.NodeID.Compare)
 	return good, fails
-}
-
-// handleConsent agrees to the removal of a member. It changes nothing: the asker removes the member once a
-// majority has agreed. One asker gets consent for less than half of the storage nodes in an hour, so that a
-// stolen node cannot remove the others.
-//
-// Errors: ErrNoVoter, ErrManyRemovals.
-func (c *Cluster) handleConsent(_ context.Context, from rt.NodeID, req *consentRequest) (*consentResponse,
-	error) {
-	now, doc := c.env.Now(), c.document()
-	voters := doc.judges(rt.NodeID{}).Nodes
-	if !slices.Contains(voters, from) {
-		return nil, ErrNoVoter
-	}
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	asked := c.removals.asked[from]
-	if asked == nil {
-		asked = map[rt.NodeID]askedRemoval{}
-		c.removals.asked[from] = asked
-	}
-	storing, total := 0, len(voters)
-	for id, a := range asked { //det:ok counts
-		switch {
-		case now-a.at >= removalsPer:
-			delete(asked, id)
-		case a.stored:
-			storing++
-			if !slices.Contains(voters, id) {
-				total++ // it was one
-			}
-		}
-	}
-	counted := asked[req.Node].stored
-	another := !counted && doc.Layout != nil && doc.Layout.Stores(req.Node)
-	if another && storing >= max(1, (total-1)/2) || len(asked) >= tokensMax {
-		c.env.Warn("a member asks for too many removals: was it stolen?", "member", from.Short(), "node",
-			req.Node.Short())
-		return nil, ErrManyRemovals
-	}
-	asked[req.Node] = askedRemoval{now, counted || another}
-	c.env.Warn("a member is being removed", "node", req.Node.Short(), "by", from.Short())
-	return &consentResponse{}, nil
 }
 
 // disconnectRemoved closes the connections with removed members, and tells each of its removal, once: no

@@ -51,11 +51,9 @@ func (c *Cluster) hear(from rt.NodeID, ours, theirs document) (removed map[rt.No
 	c.lock.Unlock()
 
 	doubt := false
-	for id, open := range said.removed { //det:ok each is decided for itself
-		if open {
-			removed[id] = c.jury(ours, id).Writes(func(judge rt.NodeID) bool {
-				return all[judge].removed[id]
-			})
+	for id := range theirs.Members.All() {
+		if said.removed[id] {
+			removed[id] = c.testified(ours, id, all)
 			doubt = doubt || !removed[id] && !before.removed[id]
 		}
 	}
@@ -71,12 +69,15 @@ func (c *Cluster) hear(from rt.NodeID, ours, theirs document) (removed map[rt.No
 	return removed, newLayout
 }
 
-// consented reports whether this node has lately agreed that a member removes another one.
-func (c *Cluster) consented(by, node rt.NodeID) bool {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	asked, ok := c.removals.asked[by][node]
-	return ok && c.env.Now()-asked.at < consentFor
+// testified reports whether a majority says that a node is removed. Without this node, one member may be a
+// majority. Its word then counts as a request for consent.
+func (c *Cluster) testified(ours document, node rt.NodeID, all map[rt.NodeID]testimony) bool {
+	jury := c.jury(ours, node)
+	witnesses := slices.DeleteFunc(slices.Clone(jury.Nodes), func(id rt.NodeID) bool {
+		return !all[id].removed[node]
+	})
+	return len(witnesses) > 0 && jury.Writes(in(witnesses)) &&
+		(len(witnesses) > 1 || c.grant(c.newRequest(witnesses[0], node)))
 }
 
 // follows reports whether a version is the next one, and either keeps a majority of the voters or was

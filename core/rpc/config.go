@@ -36,8 +36,9 @@ type Route struct {
 type Hooks struct {
 	// Route returns how to reach a peer; ok is false if it is unknown. nil: no peer is known.
 	Route func(peer rt.NodeID) (route Route, ok bool)
-	// Permit decides whether a peer may call a method. nil: every admitted peer may call all.
-	Permit func(peer rt.NodeID, method string) bool
+	// Permit decides whether a peer may call a method, by a request that takes so much memory. nil: every
+	// admitted peer may call all.
+	Permit func(peer rt.NodeID, method string, bytes int64) bool
 	// Layout is the layout version that goes into every message. nil: 0.
 	Layout func() uint64
 	// OnLayout is called if a message has another layout version than Layout returns. nil: ignored.

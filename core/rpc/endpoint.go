@@ -132,15 +132,15 @@ func (ep *Endpoint) observe(from rt.NodeID, e envelope) {
 // admit decides whether a request is accepted, and if so reserves memory for it.
 func (ep *Endpoint) admit(p *peer, st *stream, method []byte) status {
 	h := ep.handlers[string(method)]
-	switch {
-	case ep.hooks.Permit != nil && !ep.hooks.Permit(p.id, string(method)):
-		return statusRefused
-	case h == nil:
-		return statusUnknownMethod
-	}
 	bytes := int64(st.size)
 	if st.hasBody {
 		bytes += st.recv.window
+	}
+	switch {
+	case ep.hooks.Permit != nil && !ep.hooks.Permit(p.id, string(method), bytes):
+		return statusRefused
+	case h == nil:
+		return statusUnknownMethod
 	}
 	ep.lock.Lock()
 	defer ep.lock.Unlock()

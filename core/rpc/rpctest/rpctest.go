@@ -147,7 +147,7 @@ func (e *env) pair(setup func(p *pair), tune func(*rpc.Config)) *pair {
 			Route: func(id rt.NodeID) (rpc.Route, bool) {
 				return rpc.Route{Addr: other.Addr()}, id == other.Self()
 			},
-			Permit:   func(rt.NodeID, string) bool { return p.permit.Load() },
+			Permit:   func(rt.NodeID, string, int64) bool { return p.permit.Load() },
 			Layout:   func() uint64 { return uint64(7 + i) },
 			OnLayout: func(_ rt.NodeID, v uint64) { p.seen[i].Store(v) },
 		})
