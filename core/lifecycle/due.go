@@ -28,7 +28,7 @@ type Version struct {
 
 // after returns the first midnight UTC that is later than some days after t.
 func after(t time.Time, days int) time.Time {
-	return t.Add(time.Duration(days) * day).Truncate(day).Add(day)
+	return t.UTC().Truncate(day).AddDate(0, 0, days+1) // a Duration ends at 292 years
 }
 
 // Expires returns when the current version of an object expires, and the id of the rule that says so; ok is

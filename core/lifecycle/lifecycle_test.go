@@ -30,6 +30,7 @@ func TestExpires(t *testing.T) {
 		{Rules{{ID: "r", Days: 3}}, "k", Version{Modified: at(15, 23)}, at(19, 0), "r"},
 		{Rules{{ID: "r", Days: 3}}, "k",
 			Version{Modified: at(15, 1).In(time.FixedZone("", 2*60*60))}, at(19, 0), "r"},
+		{Rules{{ID: "r", Days: daysMax}}, "k", Version{Modified: at(15, 10)}, at(16+daysMax, 0), "r"},
 		{Rules{{ID: "r", Date: at(9, 0).Unix()}}, "k", Version{Modified: at(15, 10)}, at(9, 0), "r"},
 		{Rules{{ID: "r", Days: 3, Disabled: true}}, "k", Version{Modified: at(15, 10)}, time.Time{}, ""},
 		{Rules{{ID: "r", UploadDays: 3}}, "k", Version{Modified: at(15, 10)}, time.Time{}, ""},
