@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"granary/core/crdt"
-	"granary/core/hlc"
 	"granary/core/table"
 )
 
@@ -111,7 +110,7 @@ func (t *attempt) judge(f *table.Fetched) (err error) {
 		return err
 	}
 	state, seen := t.now.State, t.now.State.Context()
-	latest := max(t.millis(), timeOf(t.clock.Last())) + uint64(hlc.SkewMax.Milliseconds())
+	latest := t.latest()
 	if err := checkSeen(t.Seen, seen, latest); err != nil {
 		return err
 	}

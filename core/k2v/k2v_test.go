@@ -159,6 +159,19 @@ func TestMarkerBounded(t *testing.T) {
 	}
 }
 
+func TestMarkerOfManyNodes(t *testing.T) {
+	var many crdt.Context
+	for node := range uint64(markedNodesMax + 1) {
+		many = append(many, crdt.Dot{Node: node + 1, Time: 1})
+	}
+	for _, m := range []marker{{Clock: many}, {Items: []seenItem{{"a", many}}}} {
+		text, _ := m.encode()
+		if _, err := parseMarker(text); text == "" || !errors.Is(err, ErrInvalid) {
+			t.Errorf("%d nodes: %v", len(many), err)
+		}
+	}
+}
+
 func TestRangeBounds(t *testing.T) {
 	keys := []string{"a", "ab", "abc", "b", "b0", "c"}
 	rapid.Check(t, func(t *rapid.T) {

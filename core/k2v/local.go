@@ -127,6 +127,11 @@ func (l *local) write(writes []wireWrite, done []written) ([]mergePart, error) {
 			return nil, err
 		}
 	}
+	// Each write moves the clock by a millisecond. At the horizon the other replicas would refuse all.
+	if l.now > timeOf(l.clock.Horizon().Add(-hlc.StoredMax/2)) {
+		return nil, fmt.Errorf("%w: over 1,000 writes a second have put the clock of K2V many days ahead",
+			rpc.ErrOverloaded)
+	}
 	l.items[0].tx.Records().Put(keyClock, binary.BigEndian.AppendUint64(nil, l.now))
 	return l.store()
 }
@@ -185,7 +190,13 @@ func (l *local) readClock(tx *table.Tx) {
 		l.now = max(l.now, binary.BigEndian.Uint64(raw))
 	}
 	l.now = max(l.now, timeOf(l.tables.ClosedMax()))
-	l.seen = max(l.now, timeOf(l.clock.Last())) + uint64(hlc.SkewMax.Milliseconds())
+	l.seen = max(l.now, l.latest())
+}
+
+// latest returns the latest time that a token may bring. It does not follow the times of writes, since a
+// token moves those.
+func (s *Store) latest() uint64 {
+	return max(s.millis(), timeOf(s.clock.Last())) + uint64(hlc.SkewMax.Milliseconds())
 }
 
 // writeOne applies a write to its item.
@@ -213,9 +224,20 @@ func writtenIn(state crdt.DVVS, id crdt.WriteID) (out written) {
 	return out
 }
 
-// checkSeen refuses a token with a time that is after the latest one, and not in the item's context.
+// nodesMax bounds the nodes to which a token may bring the context of an item. Clients can invent nodes.
+const nodesMax = 64
+
+// checkSeen refuses a token with a time that is after the latest one, and not in the item's context. It also
+// refuses one with too many new nodes.
 func checkSeen(token, item crdt.Context, latest uint64) error {
+	nodes := len(item)
 	for _, d := range token {
+		known := slices.ContainsFunc(item, func(o crdt.Dot) bool { return o.Node == d.Node })
+		if !known && d.Time > item.At(d.Node) {
+			if nodes++; nodes > nodesMax {
+				return invalid("causality token: with it more than %d nodes have written the item", nodesMax)
+			}
+		}
 		if d.Time > max(latest, item.At(d.Node)) {
 			return invalid("causality token: it names a time more than %v ahead; check the nodes' clocks",
 				hlc.SkewMax)

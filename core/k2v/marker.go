@@ -13,6 +13,9 @@ import (
 // MarkerMax bounds an encoded marker, in bytes.
 const MarkerMax = 2 << 20
 
+// markedNodesMax bounds the nodes in each context of a marker. Joining contexts takes quadratic time.
+const markedNodesMax = 256
+
 var kindMarker = codec.Register(0x73, 1, "k2v marker")
 
 // marker is what a client of PollRange has seen: all that each node wrote in the range up to its time in
@@ -140,7 +143,7 @@ func parseMarker(text string) (marker, error) {
 // ordered reports whether the marker has the canonical form that join makes.
 func (m marker) ordered() bool {
 	sorted := func(c crdt.Context) bool {
-		return slices.IsSortedFunc(c, func(a, b crdt.Dot) int {
+		return len(c) <= markedNodesMax && slices.IsSortedFunc(c, func(a, b crdt.Dot) int {
 			return cmp.Or(cmp.Compare(a.Node, b.Node),
 				-1)
 		})

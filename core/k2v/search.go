@@ -87,6 +87,14 @@ func (q *searching) add(part table.RangeResult[itemRow], left *int) (done bool) 
 	return part.Whole
 }
 
+type holdKey struct{}
+
+// WithHold returns a context under which searches tell hold how many bytes they have found so far. Its error
+// ends them.
+func WithHold(ctx context.Context, hold func(bytes int) error) context.Context {
+	return context.WithValue(ctx, holdKey{}, hold)
+}
+
 // ReadBatch makes several searches in parallel.
 //
 // Errors: ErrInvalid, *quorum.Error; of the whole batch. Cost: one round for every 2 MiB of rows read, with
@@ -122,6 +130,11 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 		}
 		if open = rest; left < AnswerMax-AnswerLimit {
 			return nil, invalid("searches: they find more than %d bytes; make fewer at a time", AnswerLimit)
+		}
+		if hold, ok := ctx.Value(holdKey{}).(func(int) error); ok {
+			if err := hold(AnswerMax - left); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return found, nil

@@ -441,3 +441,39 @@ func TestK2VRefusedAfterSilence(t *testing.T) {
 		}
 	}
 }
+
+// TestK2VForgedTokens: tokens do not move a node's clock step by step, nor add many nodes to an item.
+func TestK2VForgedTokens(t *testing.T) {
+	w, c := spareWorld(t, 1)
+	k := k2vClient(w, 0, c.key)
+	k.Bucket = "photos"
+	insert := func(sk string, seen crdt.Context) (next crdt.Context, refused bool) {
+		err := w.Do(time.Minute, func(ctx context.Context) error {
+			token, err := k.Insert(ctx, "pk", sk, k2v.Token(items.Token(seen)), k2v.Value("x"))
+			next, _ = items.ParseToken(string(token))
+			return err
+		})
+		if refused = strings.Contains(fmt.Sprint(err), "causality token"); err != nil && !refused {
+			t.Fatal(err)
+		}
+		return next, refused
+	}
+	seen, _ := insert("clock", nil)
+	for step := 1; step <= 2; step++ {
+		seen[len(seen)-1].Time += 50_000
+		var refused bool
+		if seen, refused = insert("clock", seen); refused != (step == 2) {
+			t.Errorf("%d times 50 s ahead: refused %v", step, refused)
+		}
+	}
+	for round := range uint64(2) {
+		var invented crdt.Context
+		now := uint64(w.Env.Wall().UnixMilli())
+		for i := range uint64(40) {
+			invented = append(invented, crdt.Dot{Node: 40*round + i + 1, Time: now})
+		}
+		if _, refused := insert("nodes", invented); refused != (round == 1) {
+			t.Errorf("%d times 40 nodes: refused %v", round+1, refused)
+		}
+	}
+}
