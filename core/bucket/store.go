@@ -23,7 +23,8 @@ import (
 )
 
 // confirmRate is how many negative answers of one kind are confirmed a second, for all requests that have
-// proved no identity: those with an unknown key, and CORS preflight requests. One address gets half.
+// proved no identity: those with an unknown key, and CORS preflight requests. One address gets half; all
+// requests for files count as one address.
 const confirmRate = 40
 
 // Objects is what the deletion of a bucket needs of its content.

@@ -106,6 +106,26 @@ func TestShares(t *testing.T) {
 
 // TestLimiter compares a limiter with a count: never more than a burst and the rate since. Another name has
 // its own, and names that are forgotten lose nothing.
+func TestSparing(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		s, g, greedy := NewSemaphore(env, 8).Sparing(2), rt.NewGroup(env, ctx), Client{Address: "a"}
+		for range 20 {
+			g.Go("greedy", func(ctx context.Context) error { return s.Acquire(ctx, greedy) })
+		}
+		env.Sleep(ctx, time.Second)
+		for range 3 { // another client need not wait, and what it returns stays spare
+			if other := (Client{Address: "b"}); s.Acquire(ctx, other) == nil {
+				s.Release(other, 1)
+			}
+		}
+		if s.Release(greedy, 1); s.Held(greedy) != 6 {
+			t.Errorf("one client holds %d of 8, want 6", s.Held(greedy))
+		}
+		g.Cancel()
+		g.Wait()
+	})
+}
+
 func TestLimiter(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		const rate, every, burst = 100, 10 * time.Millisecond, 50 * time.Millisecond

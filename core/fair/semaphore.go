@@ -14,6 +14,7 @@ type Semaphore struct {
 	lock    rt.Locker
 	size    int64
 	free    int64
+	spare   int64            // see Sparing
 	held    map[string]int64 // units by name; names without any are absent
 	waiting []*waiter        // in the order of arrival
 }
@@ -29,6 +30,16 @@ func NewSemaphore(env rt.Env, n int64) *Semaphore {
 	return &Semaphore{env: env, lock: env.NewLock(), size: n, free: n, held: map[string]int64{}}
 }
 
+// Sparing makes Acquire keep the last n units for clients that hold none, and returns s. That is for units
+// which a client can hold as long as it likes. Call it before s is used.
+func (s *Semaphore) Sparing(n int64) *Semaphore {
+	s.spare = n
+	return s
+}
+
+// offers reports whether Acquire may give a unit to a client now.
+func (s *Semaphore) offers(c Client) bool { return s.free > s.spare || s.free > 0 && s.holds(c) == 0 }
+
 // Acquire takes a unit, and waits for it. A free unit goes to the client that holds the fewest, and among
 // equals to the one that came first (max-min fairness). If ctx ends first, Acquire returns ctx's error and
 // takes nothing.
@@ -36,7 +47,7 @@ func NewSemaphore(env rt.Env, n int64) *Semaphore {
 // Cost of a release: linear in the number of waiting tasks.
 func (s *Semaphore) Acquire(ctx context.Context, c Client) error {
 	s.lock.Lock()
-	if s.free > 0 { // then nobody waits
+	if s.offers(c) { // then nobody waits who could take it
 		s.take(c, 1)
 		s.lock.Unlock()
 		return nil
@@ -99,6 +110,13 @@ func (s *Semaphore) Release(c Client, n int64) {
 	s.release(c, n)
 }
 
+// Held returns how many units a client holds.
+func (s *Semaphore) Held(c Client) int64 {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	return s.holds(c)
+}
+
 // InUse is the number of units taken.
 func (s *Semaphore) InUse() int64 {
 	s.lock.Lock()
@@ -133,13 +151,12 @@ func (s *Semaphore) release(c Client, n int64) {
 			delete(s.held, name)
 		}
 	}
-	for s.free > 0 && len(s.waiting) > 0 {
-		s.grant()
+	for s.free > 0 && len(s.waiting) > 0 && s.grant() {
 	}
 }
 
-// grant gives a unit to the waiting client that holds the fewest.
-func (s *Semaphore) grant() {
+// grant gives a unit to the waiting client that holds the fewest, and reports whether that may have one.
+func (s *Semaphore) grant() bool {
 	next, fewest := 0, s.holds(s.waiting[0].client)
 	for i := 1; i < len(s.waiting) && fewest > 0; i++ {
 		if n := s.holds(s.waiting[i].client); n < fewest {
@@ -147,8 +164,12 @@ func (s *Semaphore) grant() {
 		}
 	}
 	w := s.waiting[next]
+	if !s.offers(w.client) {
+		return false
+	}
 	s.waiting = slices.Delete(s.waiting, next, next+1)
 	s.take(w.client, 1)
 	w.granted = true
 	w.Unpark()
+	return true
 }

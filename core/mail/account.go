@@ -34,6 +34,7 @@ type Account struct {
 	boxes        map[MailboxID]*Mailbox
 	summaries    map[BlobID]*Summary
 	summaryBytes int
+	copied       int           // messages since checkCopies counted all
 	recount      bool          // messages came or went since the usage was stored
 	nextSweep    time.Duration // when to ask whether a sweep is due
 }
@@ -251,6 +252,9 @@ func (a *Account) copy(ctx context.Context, name string, list []Message) (info I
 	if err := a.checkKept(ctx, list); err != nil {
 		return info, nil, err
 	}
+	if err := a.checkCopies(ctx, len(list)); err != nil {
+		return info, nil, err
+	}
 	info, err = a.resolve(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {
 		if err := a.checkRoom(ctx, id, len(list)); err != nil {
 			return cmp.Or(confirm(ctx), err)
@@ -259,6 +263,34 @@ func (a *Account) copy(ctx context.Context, name string, list []Message) (info I
 		return err
 	})
 	return info, uids, err
+}
+
+// checkCopies returns ErrLimit if the account would have more messages with n copies than two full mailboxes,
+// expunged ones included. Each takes memory, and a short command makes many. It reads all mailboxes after a
+// hundredth of that.
+func (a *Account) checkCopies(ctx context.Context, n int) error {
+	most := 2 * a.config.MailboxMax
+	a.lock.Lock()
+	a.copied += n
+	due := a.copied > most/100
+	a.lock.Unlock()
+	if !due {
+		return nil
+	}
+	a.readAll(ctx) // a mailbox that cannot be read takes no memory
+	for _, m := range a.loaded() {
+		if v := m.View(); v != nil {
+			n += v.Messages.Len() + v.expunged.Len()
+		}
+	}
+	if n > most {
+		return fmt.Errorf("%w: a user may copy up to %d messages in all, expunged ones included", ErrLimit,
+			most)
+	}
+	a.lock.Lock()
+	defer a.lock.Unlock()
+	a.copied = 0
+	return nil
 }
 
 // checkKept makes sure that the sweep cannot take the blobs of messages before they are copied: a recent view

@@ -270,6 +270,24 @@ func TestStaleReplica(t *testing.T) {
 	})
 }
 
+// TestFullAccount: neither copies into many mailboxes nor moves to and fro make messages without end.
+func TestFullAccount(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.MailConfig(s.Env, 0, s.Key)
+		c.MailboxMax = 2
+		a := must(s.RunMail(s.Env, c).Login(s.ctx, world.MailAddress, world.MailPassword))
+		s.add(a, mail.Inbox, "a")
+		names, moves := []string{mail.Inbox, "Sent"}, 0
+		var err error
+		for ; err == nil && moves < 9; moves++ {
+			from := s.open(a, names[moves%2])
+			_, _, err = a.Move(s.ctx, from, names[1-moves%2], must(from.Sync(s.ctx)).Messages.Slice())
+		}
+		s.want("the refused move", moves, 4)
+		s.want("its error", errors.Is(err, mail.ErrLimit), true)
+	})
+}
+
 // TestFullMailbox: copies cannot double a mailbox for ever. An expunge makes room, and mail still comes.
 func TestFullMailbox(t *testing.T) {
 	play(t, func(s *scene) {

@@ -59,7 +59,7 @@ var (
 	// methodConsent goes from the node that removes a member to another one: it agrees to the removal,
 	// without which it would not believe in it.
 	methodConsent = rpc.NewMethod[consentRequest, struct{}]("cluster.consent", rpc.Meta)
-	// methodRequests goes from a node that is asked for its consent to the other voters: they compare which
+	// methodRequests goes from a node that is asked for its consent to the other voters: it compares which
 	// removals that member has asked them for.
 	methodRequests = rpc.NewMethod[shownRequests, shownRequests]("cluster.requests", rpc.Meta)
 )
@@ -128,7 +128,9 @@ func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consen
 	}
 	now := c.env.Now()
 	c.lock.Lock()
-	maps.DeleteFunc(c.consents.given, func(_ [2]rt.NodeID, at time.Duration) bool { return now-at >= consentFor })
+	maps.DeleteFunc(c.consents.given, func(_ [2]rt.NodeID, at time.Duration) bool {
+		return now-at >= consentFor
+	})
 	c.consents.given[[2]rt.NodeID{from, req.Node}] = now
 	c.lock.Unlock()
 	c.env.Warn("a member is being removed", "node", req.Node.Short(), "by", from.Short())

@@ -435,7 +435,8 @@ func (w *testCluster) tell(liar, to *machine, removed ...*machine) {
 func (w *testCluster) send(liar, to *machine, doc document) {
 	e := encode(doc)
 	_ = w.on(liar, func(ctx context.Context, c *Cluster) error {
-		_, err := methodGossip.Call(ctx, c.endpoint, to.env.Self(), &gossipRequest{Digest: e.digest, Doc: e.raw})
+		_, err := methodGossip.Call(ctx, c.endpoint, to.env.Self(),
+			&gossipRequest{Digest: e.digest, Doc: e.raw})
 		return err
 	})
 }

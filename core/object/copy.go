@@ -8,6 +8,7 @@ import (
 
 	"granary/core/block"
 	"granary/core/bucket"
+	"granary/core/fair"
 	"granary/core/hlc"
 	"granary/core/table"
 )
@@ -23,10 +24,10 @@ func (s *Store) Copy(ctx context.Context, b bucket.BucketID, k Key, src CopySour
 		return Info{}, err
 	}
 	if src.Body != nil {
-		if err := s.copies.Acquire(ctx, 1); err != nil {
+		if err := s.copies.Acquire(ctx, fair.Of(ctx)); err != nil {
 			return Info{}, err
 		}
-		defer s.copies.Release(1)
+		defer s.copies.Release(fair.Of(ctx), 1)
 	}
 	o, err := s.get(ctx, src.Bucket, src.Key, GetOptions{SSEC: src.SSEC, Version: src.Version},
 		src.Body != nil)
@@ -145,10 +146,10 @@ func (s *Store) copyStretch(ctx context.Context, e boundedTasks, o *Object, p pa
 // Errors: those of Get for the source, of Check, and of PutPart; ErrInvalidRange.
 func (s *Store) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id UploadID, n int,
 	src CopySource) (PartInfo, error) {
-	if err := s.copies.Acquire(ctx, 1); err != nil {
+	if err := s.copies.Acquire(ctx, fair.Of(ctx)); err != nil {
 		return PartInfo{}, err
 	}
-	defer s.copies.Release(1)
+	defer s.copies.Release(fair.Of(ctx), 1)
 	o, err := s.Get(ctx, src.Bucket, src.Key, GetOptions{Offset: src.Start, SSEC: src.SSEC,
 		Version: src.Version})
 	if err != nil {

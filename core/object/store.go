@@ -11,6 +11,7 @@ import (
 
 	"granary/core/block"
 	"granary/core/bucket"
+	"granary/core/fair"
 	"granary/core/hlc"
 	"granary/core/job"
 	"granary/core/layout"
@@ -55,7 +56,7 @@ type Store struct {
 	blocks *block.Store
 	clock  *hlc.Clock
 	group  *rt.Group
-	copies *rt.Semaphore
+	copies *fair.Semaphore
 
 	topology Topology
 	endpoint *rpc.Endpoint
@@ -73,7 +74,7 @@ const copiesMax = 8
 // New returns a node's object store and registers what its replicas answer.
 func New(c Config) *Store {
 	s := &Store{env: c.Env, tables: c.Tables, rows: c.Rows, blocks: c.Blocks, clock: c.Clock, group: c.Group,
-		copies: rt.NewSemaphore(c.Env, copiesMax), blockSize: c.BlockSize}
+		copies: fair.NewSemaphore(c.Env, copiesMax).Sparing(1), blockSize: c.BlockSize}
 	if s.blockSize == 0 {
 		s.blockSize = block.SizeMax
 	}

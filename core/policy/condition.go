@@ -31,14 +31,14 @@ const (
 // holds reports whether the condition holds for a request.
 func (c *condition) holds(r *Request) bool {
 	if c.key.all != nil {
-		have := c.key.all(r)
+		have, fits := c.key.all(r), func(v string) bool { return c.fits(r, v) }
 		switch {
 		case c.op == nil:
 			return len(have) > 0 != (c.values[0] == "true")
 		case c.forAll:
-			return !slices.ContainsFunc(have, func(v string) bool { return !c.fits(v) })
+			return !slices.ContainsFunc(have, func(v string) bool { return !fits(v) })
 		}
-		return c.ifExists && len(have) == 0 || slices.ContainsFunc(have, c.fits)
+		return c.ifExists && len(have) == 0 || slices.ContainsFunc(have, fits)
 	}
 	have, ok := c.key.of(r)
 	ok = ok && (!c.key.listing || r.Action.lists())
@@ -48,12 +48,17 @@ func (c *condition) holds(r *Request) bool {
 	case !ok:
 		return c.ifExists || c.op.not
 	}
-	return c.fits(have)
+	return c.fits(r, have)
 }
 
 // fits reports whether one of the condition's values fits, or with a negating operator none.
-func (c *condition) fits(have string) bool {
-	return slices.ContainsFunc(c.values, func(want string) bool { return c.op.fits(have, want) }) != c.op.not
+func (c *condition) fits(r *Request, have string) bool {
+	return c.op.not != slices.ContainsFunc(c.values, func(want string) bool {
+		if c.op.fits == nil {
+			return r.matcher.match(want, have)
+		}
+		return c.op.fits(have, want)
+	})
 }
 
 // Prefix lengths, in bits, from which on a network is small enough for a policy not to be public.
@@ -200,7 +205,7 @@ type operator struct {
 	name string
 	typ  valueType
 	not  bool
-	fits func(have, want string) bool
+	fits func(have, want string) bool // nil: want is a pattern
 }
 
 // operators lists them, but for Null.
@@ -209,8 +214,8 @@ var operators = slices.Concat([]operator{
 	{"StringNotEquals", text, true, func(a, b string) bool { return a == b }},
 	{"StringEqualsIgnoreCase", text, false, strings.EqualFold},
 	{"StringNotEqualsIgnoreCase", text, true, strings.EqualFold},
-	{"StringLike", text, false, func(have, want string) bool { return match(want, have) }},
-	{"StringNotLike", text, true, func(have, want string) bool { return match(want, have) }},
+	{"StringLike", text, false, nil},
+	{"StringNotLike", text, true, nil},
 	{"Bool", boolean, false, func(a, b string) bool { return a == b }},
 	{"IpAddress", address, false, within},
 	{"NotIpAddress", address, true, within},

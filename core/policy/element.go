@@ -113,7 +113,7 @@ func (r *reader) checkResources(s *statement) {
 		return
 	}
 	about := map[kind]bool{
-		onBucket: s.resources.has(arn + r.bucket),
+		onBucket: s.resources.has(new(matcher), arn+r.bucket),
 		onObject: slices.ContainsFunc(s.resources.patterns,
 			func(p string) bool { return strings.ContainsAny(p, "/*") }),
 	}

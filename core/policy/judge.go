@@ -27,6 +27,8 @@ type Request struct {
 	Param func(name string) (value string, sent bool)
 	// Tags returns those of the object. It is called only if a condition names one. Nil: none is known.
 	Tags func() tag.Set
+
+	matcher matcher
 }
 
 // Effect is the effect of a policy on a request.
@@ -45,7 +47,7 @@ const arn = "arn:aws:s3:::"
 // Judge returns the effect of the policy on a request, and the name of the deciding statement for messages. A
 // nil policy has no effect.
 //
-// Cost: no more than the length of the policy times that of the key.
+// A request whose patterns take more than stepsMax steps is denied.
 func (p *Policy) Judge(r *Request) (effect Effect, by string) {
 	if p == nil {
 		return None, ""
@@ -57,12 +59,16 @@ func (p *Policy) Judge(r *Request) (effect Effect, by string) {
 	if r.Object != "" {
 		resource += "/" + r.Object
 	}
+	r.matcher = matcher{}
 	for i := range p.statements {
 		s := &p.statements[i]
 		if (s.deny || effect == None) && s.covers(r, action, resource) {
 			if effect, by = Allow, s.name(i); s.deny {
 				return Deny, by
 			}
+		}
+		if r.matcher.steps > stepsMax {
+			return Deny, s.name(i) + ", whose patterns take too long to compare with this request,"
 		}
 	}
 	return effect, by
@@ -89,7 +95,8 @@ func (s *statement) name(i int) string {
 
 // covers reports whether the statement applies to a request.
 func (s *statement) covers(r *Request, action, resource string) bool {
-	if !s.principals.has(r.Key) || !s.actions.has(action) || !s.resources.has(resource) {
+	if !s.principals.has(r.Key) || !s.actions.has(&r.matcher, action) ||
+		!s.resources.has(&r.matcher, resource) {
 		return false
 	}
 	for i := range s.conditions {

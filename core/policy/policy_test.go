@@ -240,6 +240,17 @@ func TestPublic(t *testing.T) {
 }
 
 // TestUnreadable: a policy that a newer node understood denies everything here, since it may have denied it.
+func TestCostlyPatterns(t *testing.T) {
+	p := Load("b", with(`"Condition":{"StringNotLike":{"aws:UserAgent":"*`+strings.Repeat("a", 999)+`b*"}}`))
+	for length, want := range map[int]Effect{1500: Allow, 3000: Deny} {
+		r := Request{Key: "GK1", Action: "s3:GetObject", Bucket: "b", Object: "a",
+			Header: map[string][]string{"User-Agent": {strings.Repeat("a", length)}}}
+		if got, by := p.Judge(&r); got != want || r.matcher.steps > stepsMax+1000 {
+			t.Errorf("%d bytes: effect %d by %s, after %d steps", length, got, by, r.matcher.steps)
+		}
+	}
+}
+
 func TestUnreadable(t *testing.T) {
 	document := with(`"Condition":{"StringEquals":{"s3:new":"x"}}`)
 	p := Load("b", document)

@@ -109,19 +109,20 @@ type Write struct {
 // Cost: nothing without a quota. With one, a round trip every ten seconds, and another one or two before a
 // refusal.
 func (k *Keeper) Admit(ctx context.Context, w Write) (done func(), err error) {
-	done, err = k.admit(ctx, &w, keepFor)
+	done, err = k.admit(ctx, &w, w.Size, keepFor)
 	if !errors.Is(err, ErrExceeded) {
 		return done, err
 	}
+	growth := w.Size
 	if w.Replaces != "" {
 		was, err := k.Objects.Head(ctx, w.Bucket.ID, w.Replaces, "")
 		if err == nil {
-			w.Size = w.Size.minus(Size{1, freed(w.Bucket, was)})
+			growth = growth.minus(Size{1, freed(w.Bucket, was)})
 		} else if !errors.Is(err, object.ErrNoSuchKey) {
 			return nil, err
 		}
 	}
-	return k.admit(ctx, &w, recheckAfter)
+	return k.admit(ctx, &w, growth, recheckAfter)
 }
 
 // freed returns how many bytes go when an object is replaced: none if it stays as a version.
@@ -133,8 +134,10 @@ func freed(b *bucket.Bucket, was object.Info) int64 {
 	return was.Size
 }
 
-// admit is Admit by answers of at most some age.
-func (k *Keeper) admit(ctx context.Context, w *Write, age time.Duration) (done func(), err error) {
+// admit is Admit by answers of at most some age. It checks the growth, and counts the whole write: nothing
+// is replaced before it ends.
+func (k *Keeper) admit(ctx context.Context, w *Write, growth Size, age time.Duration) (done func(),
+	err error) {
 	b := w.Bucket
 	counted := make([]*account, 0, 2)
 	if b.Quota != (bucket.Quota{}) {
@@ -158,18 +161,20 @@ func (k *Keeper) admit(ctx context.Context, w *Write, age time.Duration) (done f
 		if a == owner {
 			quota, whose = a.quota, "access key "+string(b.Owner)+", for all buckets that it owns,"
 		}
-		if err := check(quota, whose, a.used(), w.Size); err != nil {
+		if err := check(quota, whose, a.used(), growth); err != nil {
 			return nil, err
 		}
 	}
 	if len(counted) == 0 {
 		return func() {}, nil
 	}
-	return k.count(counted, w.Size), nil
+	growth.Objects, growth.Bytes = max(growth.Objects, 0), max(growth.Bytes, 0) // the write may fail
+	return k.count(counted, w.Size, growth), nil
 }
 
-// count adds a write to accounts, and returns what is to be called at its end. The caller holds the lock.
-func (k *Keeper) count(in []*account, size Size) (done func()) {
+// count adds a write to accounts, and returns what is to be called at its end. From then on it counts
+// by its growth. The caller holds the lock.
+func (k *Keeper) count(in []*account, size, growth Size) (done func()) {
 	for _, a := range in {
 		a.open = a.open.plus(size)
 	}
@@ -177,7 +182,7 @@ func (k *Keeper) count(in []*account, size Size) (done func()) {
 		k.lock.Lock()
 		defer k.lock.Unlock()
 		for _, a := range in {
-			a.open, a.ended = a.open.minus(size), a.ended.plus(size)
+			a.open, a.ended = a.open.minus(size), a.ended.plus(growth)
 		}
 	}
 }

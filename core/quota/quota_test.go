@@ -115,6 +115,18 @@ func TestBucketQuota(t *testing.T) {
 	})
 }
 
+func TestReplacementFreesNothingEarly(t *testing.T) {
+	visit(t, func(env *sched.Env, _ *town, a, _ client) {
+		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Bytes: 100}}
+		wants(t, "first", a.put(b, "a", 100), "")
+		pass(env, keepFor)
+		_, err := a.Admit(context.Background(), Write{Bucket: b, Replaces: "a", Size: Size{1, 1}})
+		wants(t, "a replacement that does not end", err, "")
+		wants(t, "another object", a.put(b, "b", 99),
+			"the quota of bucket photos is 100 bytes: 101 are in use, and this would add 99")
+	})
+}
+
 func TestKeyQuota(t *testing.T) {
 	visit(t, func(env *sched.Env, w *town, a, _ client) {
 		w.quota = bucket.Quota{Bytes: 100}

@@ -14,6 +14,8 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/caddyserver/certmagic"
@@ -113,8 +115,9 @@ func (c *Certificates) limitOrders(_ context.Context, event string, data map[str
 	}
 	name := fmt.Sprint(data["identifier"])
 	if wait, ok := c.orders.Reserve(name, int(orderCost.Seconds()), 0); !ok {
-		return fmt.Errorf("%s was ordered too often: see whether the name leads to this cluster; the next "+
+		err := fmt.Errorf("%s was ordered too often: see whether the name leads to this cluster; the next "+
 			"order is possible in %v, or after a restart", name, wait.Round(time.Second))
+		return certmagic.ErrNoRetry{Err: err}
 	}
 	return nil
 }
@@ -125,12 +128,23 @@ func (c *Certificates) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error)
 	if len(hello.ServerName) > nameMax {
 		return nil, errName
 	}
+	if c.ready(hello) {
+		return c.config.GetCertificate(hello)
+	}
 	client := fair.Client{Address: inbound.Network(hello.Conn.RemoteAddr()).String()}
 	if !c.waiting.TryShare(client, 1) {
 		return nil, errWaiting
 	}
 	defer c.waiting.Release(client, 1)
 	return c.config.GetCertificate(hello)
+}
+
+// ready reports whether a handshake waits for no order: it is a challenge, or its certificate is here.
+func (c *Certificates) ready(hello *tls.ClientHelloInfo) bool {
+	name := strings.ToLower(hello.ServerName)
+	return name != "" && slices.Equal(hello.SupportedProtos, []string{Protocol}) ||
+		slices.ContainsFunc(c.cache.AllMatchingCertificates(name),
+			func(cert certmagic.Certificate) bool { return !cert.Expired() })
 }
 
 // Answer returns a handler that answers the authority's HTTP challenges and passes other requests to next.

@@ -6,8 +6,11 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/caddyserver/certmagic"
 
 	"granary/core/rt"
 	"granary/prod/sched"
@@ -32,7 +35,7 @@ func newCertificates(t *testing.T, allow func(context.Context, string) error) *C
 }
 
 // TestHandshakesAreBounded: a name that no host can have is refused at once. One address may have half of the
-// handshakes that wait, and then another one is still served.
+// handshakes that wait, and then another one is still served. One that need not wait is always served.
 func TestHandshakesAreBounded(t *testing.T) {
 	errUnknown, entered, leave := errors.New("no such site"), make(chan bool), make(chan bool)
 	c := newCertificates(t, func(_ context.Context, name string) error {
@@ -59,6 +62,16 @@ func TestHandshakesAreBounded(t *testing.T) {
 			t.Errorf("address %d: %v, want %v", host, err, want)
 		}
 	}
+	server := httptest.NewTLSServer(nil) // it has a certificate for example.com
+	defer server.Close()
+	c.config.OCSP.DisableStapling = true
+	if _, err := c.config.CacheUnmanagedTLSCertificate(t.Context(), server.TLS.Certificates[0],
+		nil); err != nil {
+		t.Fatal(err)
+	}
+	if err := get(1, "EXAMPLE.com"); err != nil {
+		t.Errorf("a certificate that is here: %v", err)
+	}
 }
 
 // TestOrdersAreLimited: a name whose orders fail does not use up those of the other names.
@@ -68,7 +81,7 @@ func TestOrdersAreLimited(t *testing.T) {
 		return c.config.OnEvent(t.Context(), ordering, map[string]any{"identifier": name})
 	}
 	for i := range ordersMax + 1 {
-		if err := order("a.example"); (err == nil) != (i < ordersMax) {
+		if err := order("a.example"); errors.As(err, new(certmagic.ErrNoRetry)) != (i == ordersMax) {
 			t.Errorf("order %d: %v", i+1, err)
 		}
 	}

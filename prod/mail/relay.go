@@ -13,11 +13,15 @@ import (
 	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
 
+	"granary/core/fair"
 	"granary/prod/config"
 )
 
 // relayMax is how long a relay may take for a command. Clients of submission wait five minutes.
 const relayMax = time.Minute
+
+// relayedMax bounds the transactions at the relay, which also takes mail from others. One user gets half.
+const relayedMax = 32
 
 // Relay is the SMTP server that takes the messages of users.
 type Relay struct {
@@ -66,18 +70,31 @@ func (r *Relay) dial(ctx context.Context, host string) (*smtp.Client, error) {
 type relaying struct {
 	*Relay
 	host   string
-	client atomic.Pointer[smtp.Client] // nil outside of a transaction
+	places *fair.Semaphore
+	client atomic.Pointer[relayClient] // nil outside of a transaction
+}
+
+// relayClient is a connection to the relay, with its place.
+type relayClient struct {
+	*smtp.Client
+	release func()
 }
 
 var errNoTransaction = errors.New("the transaction at the relay has ended")
 
-func (r *relaying) begin(ctx context.Context, from string, o *smtp.MailOptions) error {
+func (r *relaying) begin(ctx context.Context, user, from string, o *smtp.MailOptions) error {
 	r.end()
+	client := fair.Client{Credential: user}
+	if !r.places.TryShare(client, 1) {
+		return refusal(452, 4, 5, "too many messages are being sent: try again")
+	}
+	release := func() { r.places.Release(client, 1) }
 	c, err := r.dial(ctx, r.host)
 	if err != nil { // not wrapped: a refusal of our login is no reason to refuse the message for good
+		release()
 		return fmt.Errorf("relay %s: %v", r.URL.Host, err)
 	}
-	r.client.Store(c)
+	r.client.Store(&relayClient{c, release})
 	return c.Mail(quoted(from), &smtp.MailOptions{Size: o.Size, UTF8: o.UTF8})
 }
 
@@ -97,6 +114,7 @@ func (r *relaying) send(message []byte) error {
 	if c == nil {
 		return errNoTransaction
 	}
+	defer c.release()
 	defer c.Close()
 	defer time.AfterFunc(clientMax, func() { c.Close() }).Stop() // go-smtp writes without a deadline
 	w, err := c.Data()
@@ -117,5 +135,6 @@ func (r *relaying) send(message []byte) error {
 func (r *relaying) end() {
 	if c := r.client.Swap(nil); c != nil {
 		c.Close()
+		c.release()
 	}
 }

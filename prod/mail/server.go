@@ -50,6 +50,7 @@ type Server struct {
 	submission *smtp.Server
 	guesses    *guesses
 	memory     *fair.Semaphore // for messages in hand, in bytes
+	relayed    *fair.Semaphore // transactions at the relay
 
 	sessions   *rt.Group // the listeners, and the connections of IMAP
 	background *rt.Group // the work of the store
@@ -65,7 +66,7 @@ func New(c Config) *Server {
 	if c.Audit == nil {
 		c.Audit = func(audit.Entry) {}
 	}
-	s := &Server{Config: c, guesses: newGuesses(c.Env),
+	s := &Server{Config: c, guesses: newGuesses(c.Env), relayed: fair.NewSemaphore(c.Env, relayedMax),
 		memory:     fair.NewSemaphore(c.Env, max(memoryMin, memoryMessages*c.Store.MessageMax())),
 		background: rt.NewGroup(c.Env, c.Env.Background())}
 	s.stopping, s.stop = c.Env.WithCancel(c.Env.Background())

@@ -129,6 +129,7 @@ func TestRule5(t *testing.T) {
 		"Subject: a\rFrom: " + bob + "\r\nFrom: " + alice, note + "a line with\ra lone CR"} {
 		s.send(alice, bob, header+"\r\n\r\ntext\r\n", 550)
 	}
+	s.send(alice, bob, strings.Repeat("Comments: a\r\n", 21_000)+note, 552)
 	s.say("MAIL FROM:<"+alice+">", 250)
 	s.say("RCPT TO:<carol@example.net>", 550)
 	s.say("RSET", 250)
@@ -213,6 +214,15 @@ func TestRelay(t *testing.T) {
 	if text, want := <-got, "granary from alice+a b@example.org to c>d@example.net\n"+note; text != want {
 		t.Errorf("the relay got %q, want %q", text, want)
 	}
+	other := s
+	for range 16 { // a user gets half of the places at the relay
+		other = r.smtp(r.dial(config.Submission, near), "EHLO")
+		other.say(plain(alice, password), 235)
+		secrets <- "secret"
+		other.say("MAIL FROM:<"+alice+">", 250)
+	}
+	s.say("MAIL FROM:<"+alice+">", 452)
+	other.say("RSET", 250)
 	secrets <- "changed"
 	s.say("MAIL FROM:<"+alice+">", 451)
 	far.Close()

@@ -16,18 +16,22 @@ import (
 
 	"granary/core/fair"
 	"granary/core/mail"
+	coremime "granary/core/mail/mime"
 	"granary/prod/config"
 )
 
 // lineMax bounds a line of submission, in bytes. Strangers can send one.
 const lineMax = 64 << 10
 
+// headerMax bounds the header of a submitted message, in bytes. Parsing takes twenty times as much.
+const headerMax = 256 << 10
+
 // newSubmission returns the server of message submission (RFC 6409).
 func (s *Server) newSubmission() *smtp.Server {
 	server := s.newSMTP(func(c *smtp.Conn) (smtp.Session, error) {
 		via := "by " + s.Host + " with ESMTPA" // where a user is concerns no recipient
 		return &submission{server: s, conn: c.Conn(), local: delivery{server: s, via: via},
-			relay: relaying{Relay: s.Relay, host: s.Host}}, nil
+			relay: relaying{Relay: s.Relay, host: s.Host, places: s.relayed}}, nil
 	})
 	server.TLSConfig, server.MaxLineLength = s.TLS, lineMax
 	server.AllowInsecureAuth = true // the session knows whether its client is on this machine
@@ -125,7 +129,7 @@ func (u *submission) Mail(from string, o *smtp.MailOptions) error {
 		if u.relay.Relay == nil {
 			return u.local.Mail(from, o)
 		}
-		return u.relay.begin(ctx, from, o)
+		return u.relay.begin(ctx, u.account.Address(), from, o)
 	})
 	return u.server.reply(err)
 }
@@ -175,6 +179,9 @@ func (u *submission) Data(r io.Reader) error {
 func (u *submission) checkAuthors(ctx context.Context, message []byte) error {
 	if hasLoneCR(message) {
 		return refusal(550, 6, 0, "the message has a CR without an LF")
+	}
+	if coremime.HeaderSize(message) > headerMax {
+		return refusal(552, 3, 4, "the header of the message has more than %d bytes", headerMax)
 	}
 	list := authors(message)
 	if len(list) == 0 || len(list) > recipientsMax {

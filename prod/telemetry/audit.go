@@ -44,23 +44,22 @@ func OpenAudit(c config.Audit, log *Log) (*Audit, error) {
 // the files.
 const (
 	textMax     = 2 << 10
-	strangerMax = 200 // in a request that has no valid signature, and is refused
+	strangerMax = 200 // in a refusal without a valid signature, or of one object of many
 )
 
 // Write writes an entry. It is an audit.Sink.
 func (a *Audit) Write(e audit.Entry) {
-	if !e.Verified && e.Status >= http.StatusBadRequest {
+	if (!e.Verified || e.Batch) && e.Status >= http.StatusBadRequest {
 		e.Clip(strangerMax)
 	} else {
 		e.Clip(textMax)
 	}
-	line, err := json.Marshal(struct {
+	line := json.NewEncoder(a.out) // it writes once
+	line.SetEscapeHTML(false)
+	err := line.Encode(struct {
 		Time string `json:"time"`
 		audit.Entry
 	}{time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), e})
-	if err == nil {
-		_, err = a.out.Write(append(line, '\n'))
-	}
 	if err != nil {
 		a.log.Warn("request missing in the audit log", "err", err)
 	}

@@ -1,5 +1,6 @@
 // Package intake bounds the memory of the documents that clients send, of all together. A document is what a
-// node reads whole before it acts: a list of parts or keys, settings, K2V batches and values.
+// node reads whole before it acts: a list of parts or keys, settings, K2V batches and values. It also
+// bounds that of the answers which a node makes whole before it sends them.
 package intake
 
 import (
@@ -13,22 +14,56 @@ import (
 
 // ErrFull means that the documents in hand take all the memory that there is for them, or those of this
 // client its share. It passes soon.
-var ErrFull = errors.New("too many documents are being read")
+var ErrFull = errors.New("too many documents are being read or sent")
 
 const (
 	// room is the memory for documents, in bytes.
 	room = 128 << 20
+	// answerRoom is the memory for answers, in bytes. Half of it holds the longest one.
+	answerRoom = 192 << 20
 	// small is how much of a document is not counted, in bytes. So small ones are read at any time.
 	small = 16 << 10
 	// step is how much memory is taken at a time, in bytes.
 	step = 64 << 10
 )
 
-// Budget is a node's memory for documents, which its clients share.
-type Budget struct{ free *fair.Semaphore }
+// Budget is a node's memory for documents and answers, which its clients share. Slow readers of answers take
+// none from documents.
+type Budget struct{ free, answers *fair.Semaphore }
 
 // NewBudget returns the budget of a node.
-func NewBudget(env rt.Env) *Budget { return &Budget{fair.NewSemaphore(env, room)} }
+func NewBudget(env rt.Env) *Budget {
+	return &Budget{fair.NewSemaphore(env, room), fair.NewSemaphore(env, answerRoom)}
+}
+
+// Answer is the memory of one answer. It belongs to one task.
+type Answer struct {
+	budget *Budget
+	client fair.Client
+	taken  int64
+}
+
+// Answer returns an empty answer to the client of ctx. Release must follow when it is sent.
+func (b *Budget) Answer(ctx context.Context) Answer { return Answer{budget: b, client: fair.Of(ctx)} }
+
+// Hold takes memory until the answer has so many bytes. It returns ErrFull if none is left for this client.
+func (a *Answer) Hold(bytes int) error {
+	if more := int64(bytes) - small - a.taken; more > 0 {
+		if !a.budget.answers.TryShare(a.client, more) {
+			return ErrFull
+		}
+		a.taken += more
+	}
+	return nil
+}
+
+// Release gives the memory back.
+func (a *Answer) Release() {
+	if a.taken > 0 {
+		a.budget.answers.Release(a.client, a.taken)
+		a.taken = 0
+	}
+}
 
 // Document reads a document, and takes memory from a Budget as the bytes come. It belongs to one task.
 type Document struct {

@@ -215,6 +215,27 @@ func TestDocumentMemory(t *testing.T) {
 	}
 }
 
+// TestAnswerMemory: a long answer is refused while others take all the memory for answers, and a request
+// gives back what it took.
+func TestAnswerMemory(t *testing.T) {
+	w := newSigned()
+	const search = `{"partitionKey":"a"}`
+	batch := []byte("[" + strings.Repeat(search+",", 1000) + search + "]")
+	for range 2 {
+		others := w.documents.Answer(context.Background())
+		if err := others.Hold(192 << 20); err != nil {
+			t.Fatal(err)
+		}
+		if rec := w.ask(t, "POST", "/b", "search", batch); rec.Code != 503 {
+			t.Errorf("without free memory: %d", rec.Code)
+		}
+		others.Release()
+		if rec := w.ask(t, "POST", "/b", "search", batch); rec.Code != 200 {
+			t.Errorf("with free memory: %d %s", rec.Code, rec.Body)
+		}
+	}
+}
+
 // wallEnv is an Env at the time of the signatures.
 type wallEnv struct{ *sched.Env }
 

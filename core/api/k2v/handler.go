@@ -118,8 +118,9 @@ type call struct {
 	signer   bucket.Key
 	bucket   bucket.Bucket
 	received *intake.Document // the body; nil: none was read
-	status   int              // 0 until the head of the answer is sent
-	sent     int              // bytes of the answer's body
+	memory   intake.Answer
+	status   int // 0 until the head of the answer is sent
+	sent     int // bytes of the answer's body
 }
 
 // errAborted means that the answer could not be sent whole.
@@ -232,7 +233,9 @@ func (c *call) run() error {
 		Bucket: c.bucket, Writes: c.op.writes, Cut: signer.Cut(c.w, c.op.writes || c.op.waits),
 		Allowed: func(b *bucket.Bucket) bool { return c.mayEnter(b) == nil }},
 		func(ctx context.Context) error {
-			c.ctx = ctx
+			c.memory = c.Documents.Answer(ctx)
+			defer c.memory.Release()
+			c.ctx = k2v.WithHold(ctx, c.memory.Hold)
 			return c.op.run(c)
 		})
 }
@@ -261,6 +264,11 @@ func (c *call) head(status int, length int) {
 
 // send answers with a body.
 func (c *call) send(status int, contentType string, body []byte) error {
+	if status == http.StatusOK && !c.op.writes { // the answer to a write must not be refused
+		if err := c.memory.Hold(len(body)); err != nil {
+			return err
+		}
+	}
 	c.w.Header().Set("Content-Type", contentType)
 	c.head(status, len(body))
 	if c.http.Method == http.MethodHead {

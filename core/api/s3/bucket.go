@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"granary/core/bucket"
+	"granary/core/fair"
 )
 
 // listBuckets answers ListBuckets: the buckets in which the signer has a grant.
@@ -59,9 +60,9 @@ func (c *call) bucketPage(all []bucket.Bucket, prefix, after string, most int) (
 	return page, ""
 }
 
-// mayOwnAnother refuses the creation of a bucket if the signer owns as many as it may. Of several requests at
-// once, more may pass.
-func (c *call) mayOwnAnother() error {
+// mayOwnAnother refuses the creation of a bucket if the signer owns as many as it may. It may be
+// creating others at this node.
+func (c *call) mayOwnAnother(others int) error {
 	if c.h.bucketsMax == 0 {
 		return nil
 	}
@@ -80,6 +81,9 @@ func (c *call) mayOwnAnother() error {
 	}
 	if own >= c.h.bucketsMax {
 		return refuse("TooManyBuckets", "")
+	}
+	if own+others >= c.h.bucketsMax {
+		return refuse("SlowDown", "This key is creating its last buckets: try again when that has ended.")
 	}
 	return nil
 }
@@ -101,7 +105,10 @@ func (c *call) createBucket() error {
 		return refuse("InvalidLocationConstraint", "This endpoint's region is "+c.h.region+".").
 			with("LocationConstraint", printable(region))
 	}
-	if err := c.mayOwnAnother(); err != nil {
+	owner := fair.Client{Credential: string(c.signer.ID)}
+	c.h.creating.TryAcquire(owner)
+	defer c.h.creating.Release(owner, 1)
+	if err := c.mayOwnAnother(int(c.h.creating.Held(owner) - 1)); err != nil {
 		return err
 	}
 	value := c.fields.Get("X-Amz-Bucket-Object-Lock-Enabled")

@@ -42,7 +42,7 @@ func oneMore(d *xml.Decoder, start xml.StartElement, length, most int, into any)
 
 // unmarshal decodes a whole document whose root is named root; nothing may follow it.
 func unmarshal(b []byte, root string, into any) error {
-	d := xml.NewDecoder(bytes.NewReader(b))
+	d := newDecoder(b)
 	start, err := firstElement(d)
 	if err != nil {
 		return malformed(err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"strconv"
@@ -73,6 +74,7 @@ type Handler struct {
 	free      buffers
 	unsigned  *fair.Semaphore
 	downloads *fair.Semaphore // from the sources of imports
+	creating  *fair.Semaphore // counts the buckets that each key is creating
 	// These are as in Config.
 	ready      func() error
 	encrypted  func() bool
@@ -100,7 +102,8 @@ func New(c Config) *Handler {
 		verifier:  auth.Verifier{Region: c.Region, Service: "s3", V2: c.SigV2, Lock: c.Env.NewLock()},
 		free:      buffers{lock: c.Env.NewLock()},
 		unsigned:  fair.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
-		downloads: fair.NewSemaphore(c.Env, downloadsMax),
+		downloads: fair.NewSemaphore(c.Env, downloadsMax).Sparing(downloadsMax / 4),
+		creating:  fair.NewSemaphore(c.Env, math.MaxInt64),
 		documents: c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas,
 		audit: c.Audit, outbound: c.Outbound,
 	}

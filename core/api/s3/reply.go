@@ -62,6 +62,13 @@ func (c *call) document(build func(*doc)) error {
 	d := doc{b: c.h.free.take()}
 	defer func() { c.h.free.give(d.b) }()
 	build(&d)
+	if !c.op.writes { // the answer to a write follows from its document, and must not be refused
+		memory := c.h.documents.Answer(c.ctx)
+		defer memory.Release()
+		if err := memory.Hold(len(d.b)); err != nil {
+			return err
+		}
+	}
 	return c.send(http.StatusOK, &d)
 }
 

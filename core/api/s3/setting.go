@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"bytes"
 	"encoding/xml"
 	"io"
 	"net/http"
@@ -181,7 +180,7 @@ func (c *call) deleteSetting() error {
 // that equal documents are equal strings.
 func plainDocument(b []byte) (string, error) {
 	var d doc
-	for in := xml.NewDecoder(bytes.NewReader(b)); ; {
+	for in := newDecoder(b); ; {
 		token, err := in.Token()
 		if err == io.EOF {
 			return string(d.b), nil

@@ -42,5 +42,28 @@ func TestBucketsMax(t *testing.T) {
 	w.must(200, create("second"))
 	w.refused(400, "TooManyBuckets", create("third"))
 	w.must(204, ask{method: "DELETE", target: "/second"})
+	another := fair.Client{Credential: adminKey} // a creation that is under way
+	w.h.creating.TryAcquire(another)
+	w.refused(503, "SlowDown", create("third"))
+	w.h.creating.Release(another, 1)
 	w.must(200, create("third"))
+}
+
+// TestAnswerMemory: a long listing is refused while others take all the memory for answers. A short one is
+// not.
+func TestAnswerMemory(t *testing.T) {
+	w := newWorld(t)
+	for i := range 500 {
+		w.put(itoa(int64(i)), "x")
+	}
+	for range 2 {
+		others := w.h.documents.Answer(t.Context())
+		if err := others.Hold(192 << 20); err != nil {
+			t.Fatal(err)
+		}
+		w.refused(503, "SlowDown", ask{method: "GET", target: "/bucket"})
+		w.must(200, ask{method: "GET", target: "/bucket?max-keys=10"})
+		others.Release()
+		w.must(200, ask{method: "GET", target: "/bucket"})
+	}
 }

@@ -105,7 +105,7 @@ func (c *call) auditDeletions(list *deleteList, done []deletion) {
 		return
 	}
 	e := c.entry()
-	e.Batch, e.Received = true, 0
+	e.Batch, e.Received, e.Source = true, 0, ""
 	for i, d := range done {
 		e.Object, e.Status, e.Error = list.objects[i].key, http.StatusNoContent, ""
 		if d.failure != nil {

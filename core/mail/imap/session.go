@@ -66,10 +66,11 @@ func (s *session) serve() error {
 	s.out.line("* OK [CAPABILITY %s] granary is ready.", s.capabilities())
 	err := s.out.flush()
 	for err == nil {
+		ahead := len(s.ahead)
 		err = s.step()
 		s.command = nil
 		s.release()
-		if len(s.ahead) == 0 || s.in.Buffered() == 0 {
+		if len(s.ahead) == 0 || len(s.ahead) == ahead || s.in.Buffered() == 0 { // equal: it was not used
 			s.ahead = nil
 		}
 	}

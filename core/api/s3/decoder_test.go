@@ -1,0 +1,29 @@
+package s3
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// TestShapeIsBounded: a document at each bound is read, and one beyond it is refused.
+func TestShapeIsBounded(t *testing.T) {
+	for more := range 2 {
+		attributes := ""
+		for i := range attributesMax + more {
+			attributes += fmt.Sprintf(` a%d=""`, i)
+		}
+		depth := depthMax - 1 + more
+		for name, inner := range map[string]string{
+			"depth":      strings.Repeat("<a>", depth) + strings.Repeat("</a>", depth),
+			"attributes": "<a" + attributes + "/>",
+			"text":       strings.Repeat("a", tokenMax-1+more),
+		} {
+			err := unmarshal([]byte("<Root>"+inner+"</Root>"), "Root", &struct{}{})
+			if more == 0 && err != nil || more > 0 && !errors.Is(err, errShape) {
+				t.Errorf("%s, %d beyond the bound: %v", name, more, err)
+			}
+		}
+	}
+}
