@@ -213,6 +213,7 @@ func (s *Store) send(ctx context.Context, g *group, earlier bool) error {
 			return nil
 		case err == nil:
 			err = fmt.Errorf("%d answers: %w", len(resp.Written), rpc.ErrMalformed)
+		case errors.Is(err, ErrInvalid) && i < len(nodes)-1: // the next one may know the times of the token
 		case permanent(err) && !missed.Unknown:
 			return refusal(err)
 		case otherLayout(err) && s.outdated(ctx, g, node):

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -103,7 +104,7 @@ func (c *Cluster) RetentionEnd(date time.Time) (time.Duration, error) {
 	if d := last.Sub(first); d > hlc.SkewMax {
 		return 0, fmt.Errorf("%w: they differ by %v: set them", ErrClocks, d)
 	}
-	return latest + date.Sub(first), nil
+	return latest + min(date.Sub(first), math.MaxInt64-latest), nil
 }
 
 // retentionReadings returns the voters, and the clocks of those that are known, ours included. The caller

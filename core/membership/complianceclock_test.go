@@ -57,6 +57,9 @@ func TestRetentionClocks(t *testing.T) {
 			}
 		}
 	}
+	if end, err := a.c.RetentionEnd(date.AddDate(7000, 0, 0)); err != nil || end < 200*365*24*time.Hour {
+		t.Errorf("a date beyond all durations: %v, %v", end, err)
+	}
 	w.machines[1].env.Kill()
 	w.run(2 * retentionAge)
 	if end, err := a.c.RetentionEnd(date); !errors.Is(err, ErrClocks) {

@@ -23,8 +23,10 @@ const (
 	removalsPer = time.Hour
 	// requestSkew is how far the time of a request may be from this node's. So it counts for most of an hour.
 	requestSkew = 15 * time.Minute
-	// compareTime bounds the wait for what the other voters were asked. The stolen node may be among them.
+	// compareTime bounds the wait for what the other voters were asked.
 	compareTime = 2 * time.Second
+	// requestsMax bounds the known requests of one member. Up to tokensMax are about nodes without data.
+	requestsMax = 2 * tokensMax
 )
 
 var (
@@ -45,7 +47,7 @@ type consentRequest struct {
 	Node   rt.NodeID `cbor:"1,keyasint"`
 	By     rt.NodeID `cbor:"2,keyasint"`
 	At     hlc.Stamp `cbor:"3,keyasint"`           // by the wall clock
-	Stores bool      `cbor:"4,keyasint,omitempty"` // the node stores data
+	Stores bool      `cbor:"4,keyasint,omitempty"` // the node stores data in a live layout
 	Proof  []byte    `cbor:"5,keyasint,omitempty"` // by By's key
 }
 
@@ -90,7 +92,7 @@ func (r consentRequest) proved() bool { return ed25519.Verify(r.By[:], r.message
 func (c *Cluster) newRequest(by, node rt.NodeID) consentRequest {
 	doc := c.document()
 	return consentRequest{Node: node, By: by, At: c.clock.Wall(),
-		Stores: doc.Layout != nil && doc.Layout.Stores(node)}
+		Stores: doc.Layout != nil && (doc.Layout.Stores(node) || doc.Migrating() && doc.Before.Stores(node))}
 }
 
 // signedRequest returns this node's request for a removal.
@@ -106,6 +108,9 @@ func (c *Cluster) signedRequest(node rt.NodeID) *consentRequest {
 //
 // Errors: ErrNoVoter, ErrManyRemovals, ErrChanged.
 func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consentRequest) (*struct{}, error) {
+	if c.newRequest(from, req.Node).Stores && !req.Stores {
+		c.exchange(ctx, from, false) // the asker may know that a migration has ended
+	}
 	voters := c.document().judges(rt.NodeID{}).Nodes
 	switch here := c.newRequest(from, req.Node); {
 	case !slices.Contains(voters, from) || req.By != from || !req.proved():
@@ -118,7 +123,7 @@ func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consen
 	}
 	ok := c.grant(*req)
 	if ok && req.Stores {
-		c.compareRequests(ctx, from, voters)
+		c.compareRequests(ctx, req, voters)
 		ok = c.grant(*req)
 	}
 	if !ok {
@@ -159,8 +164,10 @@ func (c *Cluster) grant(r consentRequest) bool {
 				}
 			}
 		}
-		few := storing <= max(1, (total-1)/2) && r.Node != c.env.Self()
-		return known, len(known) <= tokensMax && (few || !r.Stores)
+		if !r.Stores {
+			return known, len(known) <= tokensMax
+		}
+		return known, storing <= max(1, (total-1)/2) && r.Node != c.env.Self()
 	})
 }
 
@@ -170,7 +177,7 @@ func withRequest(known []consentRequest, r consentRequest) []consentRequest {
 	if i < 0 {
 		return append(known, r)
 	}
-	if old := known[i]; r.Stores && (!old.Stores || old.Proof == nil || r.At > old.At && r.Proof != nil) {
+	if old := known[i]; r.Stores && (!old.Stores || r.At > old.At && r.Proof != nil) {
 		known[i] = r
 	}
 	return known
@@ -217,18 +224,18 @@ func (c *Cluster) storeRequests() {
 }
 
 // compareRequests shows the requests of a member to the other voters in reach, and learns theirs. Else a
-// stolen node could name other nodes to each one.
-func (c *Cluster) compareRequests(ctx context.Context, by rt.NodeID, voters []rt.NodeID) {
+// stolen node could name other nodes to each one. The node that is to be removed is not warned.
+func (c *Cluster) compareRequests(ctx context.Context, r *consentRequest, voters []rt.NodeID) {
 	ctx, cancel := c.env.WithTimeout(ctx, compareTime)
 	defer cancel()
-	ours := c.learnRequests(by, nil)
+	ours := c.learnRequests(r.By, nil)
 	others := slices.DeleteFunc(slices.Clone(voters), func(id rt.NodeID) bool {
-		return id == by || id == c.env.Self() || !c.reaches(id)
+		return id == r.By || id == r.Node || id == c.env.Self() || !c.reaches(id)
 	})
 	c.askAll(ctx, others, func(ctx context.Context, id rt.NodeID) error {
 		theirs, err := methodRequests.Call(ctx, c.endpoint, id, ours)
 		if err == nil {
-			c.learnRequests(by, theirs.Requests)
+			c.learnRequests(r.By, theirs.Requests)
 		}
 		return err
 	})
@@ -245,13 +252,13 @@ func (c *Cluster) handleRequests(_ context.Context, _ rt.NodeID, req *shownReque
 // learnRequests notes the recent requests for storage nodes that a member has signed, and returns all that
 // are known of it.
 func (c *Cluster) learnRequests(by rt.NodeID, shown []consentRequest) *shownRequests {
-	shown = slices.DeleteFunc(shown[:min(len(shown), tokensMax+1)], func(r consentRequest) bool {
+	shown = slices.DeleteFunc(shown[:min(len(shown), requestsMax)], func(r consentRequest) bool {
 		return r.By != by || !r.Stores || c.clock.Wall().Sub(r.At).Abs() >= removalsPer || !r.proved()
 	})
 	all := &shownRequests{By: by}
 	c.changeRequests(by, func(known []consentRequest) ([]consentRequest, bool) {
 		for _, r := range shown {
-			if len(known) <= tokensMax {
+			if len(known) < requestsMax {
 				known = withRequest(known, r)
 			}
 		}

@@ -505,6 +505,57 @@ func TestThiefNamesOthersToEach(t *testing.T) {
 	}
 }
 
+// TestThiefRemovesFewOfThoseThatLeave: nodes that the newest layout leaves out count while they have data.
+func TestThiefRemovesFewOfThoseThatLeave(t *testing.T) {
+	w := newTestCluster(t, 68, 5)
+	w.found(3, 0)
+	for _, m := range w.machines[1:] {
+		w.join(m, m.role())
+	}
+	apply := func(ctx context.Context, c *Cluster) error { _, err := c.Apply(ctx); return err }
+	w.within(time.Minute, func() bool { return w.agree(5) })
+	w.must(w.machines[0], apply)
+	w.within(time.Minute, func() bool { return w.agree(5) })
+	w.stay = true
+	thief, removed := w.machines[4], 0
+	for _, m := range w.machines[:2] {
+		role := m.gateway()
+		role.Node = m.env.Self()
+		w.must(thief, func(ctx context.Context, c *Cluster) error { return c.Stage(ctx, role) })
+	}
+	w.must(thief, apply)
+	w.run(time.Second)
+	for _, m := range w.machines[:4] {
+		if w.on(thief, func(ctx context.Context, c *Cluster) error {
+			_, err := c.RemoveNow(ctx, m.env.Self())
+			return err
+		}) == nil {
+			removed++
+		}
+	}
+	if removed == 0 || removed > 2 {
+		t.Errorf("it has removed %d of 5", removed)
+	}
+}
+
+// TestManyRemovalsLeaveRoomForThief: an operator who has removed many invented members can still remove the
+// storage node that made them.
+func TestManyRemovalsLeaveRoomForThief(t *testing.T) {
+	w := newLied(t, 69)
+	w.must(w.honest[1], func(ctx context.Context, c *Cluster) error {
+		for i := range tokensMax {
+			for _, m := range w.honest {
+				if _, err := methodConsent.Call(ctx, c.endpoint, m.env.Self(),
+					c.signedRequest(rt.NodeID{1, byte(i)})); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+	w.end()
+}
+
 // TestLongStoreID: a member signs what it likes of itself. That does not make the document too long to send.
 func TestLongStoreID(t *testing.T) {
 	w := newLied(t, 67)

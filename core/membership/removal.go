@@ -139,7 +139,7 @@ func (c *Cluster) askAll(ctx context.Context, nodes []rt.NodeID, f func(context.
 	good []rt.NodeID, fails error) {
 	ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
 	defer cancel()
-	results := rt.NewQueue[syncResult](c.env, len(nodes))
+	results := rt.NewQueue[syncResult](c.env, max(1, len(nodes)))
 	for _, id := range nodes {
 		c.group.Go("cluster ask", func(context.Context) error {
 			results.TryPut(syncResult{id, f(ctx, id)})

@@ -70,14 +70,17 @@ func (c *Cluster) hear(from rt.NodeID, ours, theirs document) (removed map[rt.No
 }
 
 // testified reports whether a majority says that a node is removed. Without this node, one member may be a
-// majority. Its word then counts as a request for consent.
+// majority. Its word about a storage node then counts as a request for consent.
 func (c *Cluster) testified(ours document, node rt.NodeID, all map[rt.NodeID]testimony) bool {
 	jury := c.jury(ours, node)
 	witnesses := slices.DeleteFunc(slices.Clone(jury.Nodes), func(id rt.NodeID) bool {
 		return !all[id].removed[node]
 	})
-	return len(witnesses) > 0 && jury.Writes(in(witnesses)) &&
-		(len(witnesses) > 1 || c.grant(c.newRequest(witnesses[0], node)))
+	if len(witnesses) == 0 || !jury.Writes(in(witnesses)) {
+		return false
+	}
+	r := c.newRequest(witnesses[0], node)
+	return len(witnesses) > 1 || !r.Stores || c.grant(r)
 }
 
 // follows reports whether a version is the next one, and either keeps a majority of the voters or was

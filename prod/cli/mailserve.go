@@ -61,9 +61,9 @@ func (c mailServeCmd) store(a *app, env rt.Env) (*mail.Store, error) {
 
 // Run serves IMAP until it is stopped.
 func (c mailServeCmd) Run(a *app) error {
-	if !config.IsLoopback(c.Listen) || c.KeepDeleted < time.Hour {
+	if !config.IsLoopback(c.Listen) || c.KeepDeleted < time.Hour || c.KeepDeleted > 8784*time.Hour {
 		return usageError{errors.New("--listen must be on loopback, since there is no TLS, and " +
-			"--keep-deleted at least 1h")}
+			"--keep-deleted from 1h to 8784h")}
 	}
 	log, err := telemetry.NewLog(telemetry.LogOptions{Out: a.Err, Level: "warn"})
 	if err != nil {

@@ -95,7 +95,10 @@ func (r *relaying) begin(ctx context.Context, user, from string, o *smtp.MailOpt
 		return fmt.Errorf("relay %s: %v", r.URL.Host, err)
 	}
 	r.client.Store(&relayClient{c, release})
-	return c.Mail(quoted(from), &smtp.MailOptions{Size: o.Size, UTF8: o.UTF8})
+	if err = c.Mail(quoted(from), &smtp.MailOptions{Size: o.Size, UTF8: o.UTF8}); err != nil {
+		r.end()
+	}
+	return err
 }
 
 func (r *relaying) add(to string) error {

@@ -163,7 +163,7 @@ func (c *call) postObject() error {
 	c.body = &content{env: c.h.env, work: work(spec, auth.Unsigned), size: -1, typ: fullObject, ssec: c.ssec,
 		body: auth.NewBody(c.form, auth.Payload{}, spec)}
 	most := c.http.ContentLength // of the form, whose file has no length of its own
-	if most < 0 {
+	if most < 0 || most > object.PutMax {
 		most = object.PutMax
 	}
 	if err := c.admit(c.key, 1, most); err != nil {

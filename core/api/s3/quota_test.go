@@ -66,6 +66,11 @@ func TestQuotasAreAsked(t *testing.T) {
 			r.ContentLength = -1
 			return r
 		}, fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax))},
+		{"form with the greatest length", func() *http.Request {
+			r := w.form(formAsk{file: "hello", fields: []string{"key=up/a"}})
+			r.ContentLength = 1<<63 - 1
+			return r
+		}, fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax))},
 		{"read", func() *http.Request { return w.request(ask{method: "GET", target: "/bucket/a"}) }, ""},
 		{"deletion", func() *http.Request {
 			return w.request(ask{method: "DELETE", target: "/bucket/a"})
