@@ -18,6 +18,10 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		}
 		return true, err
 	}
+	if bytes.Equal(key, keyRequests) {
+		_, err := codec.Load[[]consentRequest](value, kindRequests)
+		return true, err
+	}
 	if bytes.Equal(key, keyCompliance) {
 		if len(value) != 16 {
 			err = fmt.Errorf("compliance clock of %d bytes", len(value))
@@ -35,8 +39,8 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	if !ok {
 		return false, nil
 	}
-	if len(peer) != len(rt.NodeID{}) || len(value) != 8 {
-		return true, fmt.Errorf("token key of %d bytes, expiry of %d bytes", len(peer), len(value))
+	if len(peer) != len(rt.NodeID{}) || len(value) < 8 || len(value) > 8+storeIDMax {
+		return true, fmt.Errorf("token key of %d bytes, expiry and store of %d bytes", len(peer), len(value))
 	}
 	return true, nil
 }

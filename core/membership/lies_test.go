@@ -17,6 +17,7 @@ import (
 	"granary/core/codec"
 	"granary/core/crdt"
 	"granary/core/hlc"
+	"granary/core/kv"
 	"granary/core/layout"
 	"granary/core/rt"
 	simnet "granary/sim/net"
@@ -554,6 +555,24 @@ func TestManyRemovalsLeaveRoomForThief(t *testing.T) {
 		return nil
 	})
 	w.end()
+}
+
+// TestRecordsAreSound: the check of a store knows all that a removal and a token leave there.
+func TestRecordsAreSound(t *testing.T) {
+	w := newLied(t, 70)
+	w.token(w.honest[0])
+	w.end()
+	guard := []byte("/guard") // of package migration
+	w.honest[0].c.store.View(func(r kv.Reader) error {
+		r.Ascend([]byte("\x01cluster/"), []byte("\x01cluster0"), func(key, value []byte) bool {
+			known, err := CheckRecord(key, value)
+			if err != nil || !known && !bytes.HasSuffix(key, guard) {
+				t.Errorf("%q: known %v, %v", key, known, err)
+			}
+			return true
+		})
+		return nil
+	})
 }
 
 // TestLongStoreID: a member signs what it likes of itself. That does not make the document too long to send.

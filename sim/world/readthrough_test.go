@@ -154,7 +154,7 @@ func TestReadThroughOff(t *testing.T) {
 	}
 }
 
-// Slow downloads leave connections free.
+// Slow downloads leave connections free, and those of one client leave 6 of 24 places to others.
 func TestReadThroughDownloads(t *testing.T) {
 	here, there, e := importing(t)
 	there.expect(200, "PUT", "/there/a", []byte("a"))
@@ -178,7 +178,7 @@ func TestReadThroughDownloads(t *testing.T) {
 			return err
 		})
 	})
-	if most != 24 {
+	if most != 18 {
 		t.Errorf("%d downloads at once", most)
 	}
 }
