@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -67,16 +69,26 @@ func (o Options) node(p Place) *Node {
 	return n
 }
 
+// Ports for servers. The kernel gives those above to any connection, also before a server has started, or
+// while it is down.
+const portFirst, portCount = 20_000, 12_768
+
+// Ports are tried in turn, so that a process uses none twice. Each process begins elsewhere.
+var (
+	portOffset = rand.Int64N(portCount)
+	portsTried atomic.Int64
+)
+
 // FreePorts returns addresses on loopback that were free a moment ago.
-func FreePorts(count int) ([]string, error) {
-	var addrs []string
-	for range count {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
+func FreePorts(count int) (addrs []string, err error) {
+	for failed := 0; len(addrs) < count; {
+		addr := fmt.Sprint("127.0.0.1:", portFirst+(portOffset+portsTried.Add(1))%portCount)
+		if l, err := net.Listen("tcp", addr); err == nil {
+			l.Close()
+			addrs = append(addrs, addr)
+		} else if failed++; failed == portCount {
+			return nil, fmt.Errorf("no port is free: %w", err)
 		}
-		defer l.Close() // not earlier, so that all ports differ
-		addrs = append(addrs, l.Addr().String())
 	}
 	return addrs, nil
 }
