@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"time"
 
 	"granary/core/block"
 )
@@ -17,7 +18,7 @@ func (d *Disk) Spool() (block.SpoolFile, error) {
 		d.spools.Add(-1)
 		return nil, err
 	}
-	return spoolFile{f, d}, nil
+	return &spoolFile{f, d, time.Now()}, nil
 }
 
 // unnamed creates an unlinked file, if so many bytes are free.
@@ -36,23 +37,32 @@ func (d *Disk) unnamed(free int64) (*os.File, error) {
 	return f, nil
 }
 
+// flushEvery is how often a spool file that still grows is handed to the disk. Most end before that. The
+// kernel would write those of all slow uploads at once, and each sync of others would wait for them.
+const flushEvery = 5 * time.Second
+
 // spoolFile is a file whose errors have the kinds of package block. It is closed once.
 type spoolFile struct {
 	*os.File
-	disk *Disk
+	disk    *Disk
+	flushed time.Time // when it was made, or last handed to the disk
 }
 
 // Close implements io.Closer.
-func (f spoolFile) Close() error {
+func (f *spoolFile) Close() error {
 	defer f.disk.spools.Add(-1)
 	return f.File.Close()
 }
 
 // WriteAt implements io.WriterAt.
-func (f spoolFile) WriteAt(p []byte, off int64) (int, error) {
+func (f *spoolFile) WriteAt(p []byte, off int64) (int, error) {
 	n, err := f.File.WriteAt(p, off)
 	if err != nil {
-		err = kind(err)
+		return n, kind(err)
 	}
-	return n, err
+	if now := time.Now(); now.Sub(f.flushed) >= flushEvery {
+		f.flushed = now
+		beginWriteback(f.File)
+	}
+	return n, nil
 }

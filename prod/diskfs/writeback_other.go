@@ -1,0 +1,7 @@
+//go:build !linux
+
+package diskfs
+
+import "os"
+
+func beginWriteback(*os.File) {}
