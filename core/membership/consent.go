@@ -98,7 +98,7 @@ func (c *Cluster) newRequest(by, node rt.NodeID) consentRequest {
 // signedRequest returns this node's request for a removal.
 func (c *Cluster) signedRequest(node rt.NodeID) *consentRequest {
 	r := c.newRequest(c.env.Self(), node)
-	r.Proof = ed25519.Sign(ed25519.NewKeyFromSeed(c.identity.Seed[:]), r.message())
+	r.Proof = c.sign(r.message())
 	return &r
 }
 

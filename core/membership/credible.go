@@ -133,6 +133,11 @@ func proved(id rt.NodeID, s migration.NodeProgress) bool {
 	return ed25519.Verify(id[:], progressMessage(s), s.Proof)
 }
 
+// sign signs a message with this node's key.
+func (c *Cluster) sign(message []byte) []byte {
+	return ed25519.Sign(ed25519.NewKeyFromSeed(c.identity.Seed[:]), message)
+}
+
 // signed returns a document in which this node has signed its own progress, if that has changed.
 func (c *Cluster) signed(before, after document) document {
 	self := c.env.Self()
@@ -142,7 +147,7 @@ func (c *Cluster) signed(before, after document) document {
 	if !ok || same || proved(self, is.Progress) {
 		return after
 	}
-	is.Progress.Proof = ed25519.Sign(ed25519.NewKeyFromSeed(c.identity.Seed[:]), progressMessage(is.Progress))
+	is.Progress.Proof = c.sign(progressMessage(is.Progress))
 	after.Members = after.Members.Select(func(id rt.NodeID, m membership) (membership, bool) {
 		if id == self {
 			m = is

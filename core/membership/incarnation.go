@@ -3,7 +3,6 @@ package membership
 import (
 	"bytes"
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"slices"
@@ -124,7 +123,7 @@ func (c *Cluster) Heartbeat() (is Incarnation) {
 	if bytes.Equal(is.message(), last.message()) {
 		return last
 	}
-	is.Proof = ed25519.Sign(ed25519.NewKeyFromSeed(c.identity.Seed[:]), is.message())
+	is.Proof = c.sign(is.message())
 	c.lock.Lock()
 	c.incarnations.said = is
 	c.lock.Unlock()

@@ -243,9 +243,8 @@ func (c *Cluster) JoinWith(ctx context.Context, t Token, role layout.Role) error
 	defer cancel()
 	self := c.env.Self()
 	role.Node = self
-	key := ed25519.NewKeyFromSeed(c.identity.Seed[:])
 	req := &joinRequest{Node: self, Member: c.self, Role: role, Store: c.storeID,
-		Proof: ed25519.Sign(key, joinProof(keyOf(t.Secret), self))}
+		Proof: c.sign(joinProof(keyOf(t.Secret), self))}
 	resp, err := c.callJoin(ctx, t, req)
 	if errors.Is(err, rpc.ErrIdentity) {
 		return fmt.Errorf("the token was used, has expired or is of another cluster (join through %s: %w)",
