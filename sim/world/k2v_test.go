@@ -3,6 +3,7 @@ package world
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/intake"
 	k2v "granary/core/api/k2v/client"
 	"granary/core/api/k2v/k2vtest"
 	"granary/core/auth"
@@ -22,6 +24,7 @@ import (
 	"granary/core/layout"
 	"granary/core/node"
 	"granary/core/rt"
+	"granary/core/table"
 	"granary/netsim"
 	"granary/sim/inventory"
 	"granary/sim/sched"
@@ -475,5 +478,49 @@ func TestK2VForgedTokens(t *testing.T) {
 		if _, refused := insert("nodes", invented); refused != (round == 1) {
 			t.Errorf("%d times 40 nodes: refused %v", round+1, refused)
 		}
+	}
+}
+
+// TestK2VClockFarAhead: a replica whose writes have put its clock weeks ahead writes no more, and leaves that
+// to the next one. If all are that far, the client is told why.
+func TestK2VClockFarAhead(t *testing.T) {
+	w, _ := spareWorld(t, 1)
+	b := w.bucketOf(t, "photos")
+	ahead := uint64(w.Env.Wall().Add(20 * 24 * time.Hour).UnixMilli())
+	for i, m := range w.Machines[:3] {
+		var wrote error
+		w.within(t, func(ctx context.Context) error {
+			return w.On(ctx, m, func(ctx context.Context, n *node.Node) error {
+				err := n.Tables().Change(ctx, func(rows func([]byte) *table.Tx) error {
+					rows(table.GlobalPK()).Records().Put([]byte("\x01k2v/clock"),
+						binary.BigEndian.AppendUint64(nil, ahead))
+					return nil
+				})
+				wrote = insertPlain(ctx, n, b.ID)
+				return err
+			})
+		})
+		if last := i == 2; (wrote != nil) != last || last && !strings.Contains(wrote.Error(), "days ahead") {
+			t.Errorf("%d of 3 replicas are ahead: %v", i+1, wrote)
+		}
+	}
+}
+
+// TestK2VSearchHoldsMemory: a search tells how many bytes it has found, and ends if they are too many.
+func TestK2VSearchHoldsMemory(t *testing.T) {
+	w, _ := spareWorld(t, 1)
+	b := w.bucketOf(t, "photos")
+	var held int
+	var searched error
+	w.within(t, func(ctx context.Context) error {
+		return w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
+			err := insertPlain(ctx, n, b.ID)
+			ctx = items.WithHold(ctx, func(bytes int) error { held = bytes; return intake.ErrFull })
+			_, searched = n.Items().ReadBatch(ctx, b.ID, []items.Search{{PK: "pk"}})
+			return err
+		})
+	})
+	if !errors.Is(searched, intake.ErrFull) || held < len("content") {
+		t.Errorf("%d bytes were held: %v", held, searched)
 	}
 }

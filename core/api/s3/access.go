@@ -194,11 +194,14 @@ func (c *call) stillAllowed(b *bucket.Bucket) bool {
 	return c.mayEnter(b, c.judged.known()) == nil
 }
 
-// renewRights takes the present grants and policy of the bucket. What a body asks for is judged by them,
-// since the client chooses when its body ends.
+// renewRights takes the present grants and policy of the bucket, or without one the rights of the key. What a
+// body asks for is judged by them, since the client chooses when its body ends.
 func (c *call) renewRights() error {
 	if c.bucket.ID == (bucket.BucketID{}) {
-		return nil
+		if _, err := signer.Lookup(c.ctx, c.h.buckets, &c.signer)(c.verified.Key); err != nil {
+			return err
+		}
+		return c.enterNone()
 	}
 	b, err := c.findBucket()
 	if err == nil && b.ID == c.bucket.ID {

@@ -78,10 +78,20 @@ func TestRunningNeedsAllItsActions(t *testing.T) {
 
 // TestCreateBucketCanBeRevoked: a request that has no bucket yet ends with its key, too.
 func TestCreateBucketCanBeRevoked(t *testing.T) {
+	const createXML = "<CreateBucketConfiguration></CreateBucketConfiguration>"
 	w := newWorld(t)
 	resp := w.do(ask{method: "PUT", target: "/another"})
 	if u := w.store.use; resp.StatusCode != http.StatusOK || u.Key != adminKey || !u.Writes {
 		t.Errorf("%d, ran with the key %q", resp.StatusCode, u.Key)
+	}
+	resp = w.do(ask{method: "PUT", target: "/late", body: createXML, wire: late{strings.NewReader(createXML),
+		func() {
+			k := w.store.keys[adminKey]
+			k.CreateBuckets = false
+			w.store.keys[adminKey] = k
+		}}})
+	if _, made := w.store.buckets["late"]; made || resp.StatusCode != http.StatusForbidden {
+		t.Errorf("after the key lost its right: created %v: %s", made, text(resp))
 	}
 }
 
