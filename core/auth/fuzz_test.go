@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"errors"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -49,23 +50,30 @@ func FuzzChunkReader(f *testing.F) {
 	})
 }
 
+// FuzzAuthorization changes the signature of a request, its path and one of its headers. It verifies only
+// with the same signature and the same path.
+//
 //fuzz:strangers
 func FuzzAuthorization(f *testing.F) {
-	f.Add(docAuth("host;x-amz-content-sha256;x-amz-date", emptySHA256))
-	f.Add("AWS4-HMAC-SHA256 Credential=a/b/c/d/e/aws4_request, SignedHeaders=host, Signature=")
-	f.Add("AWS a:b")
-	f.Add(signed(f).Header["Authorization"][0])
-	f.Fuzz(func(t *testing.T, value string) {
+	good := signed(f).Header["Authorization"][0]
+	f.Add(docAuth("host;x-amz-content-sha256;x-amz-date", emptySHA256), "/b/k", "X-Amz-Date", "20130524T0000Z")
+	f.Add("AWS4-HMAC-SHA256 Credential=a/b/c/d/e/aws4_request, SignedHeaders=host, Signature=", "/", "A", "")
+	f.Add("AWS a:b", "/b/k", "Date", "Fri, 24 May 2013 00:00:00 GMT")
+	f.Add(good, "/b/k", "X-Amz-Meta-A", "one")
+	f.Add(good, "/b//%2f%6B+%", "X-Amz-Meta-A", " one \t two\nthree ")
+	f.Add(good, "/b/k", "X-Amz-Content-Sha256", emptySHA256)
+	f.Fuzz(func(t *testing.T, authorization, path, name, values string) {
 		r := signed(t)
-		good := r.Header["Authorization"][0]
-		r.Header["Authorization"] = []string{value}
+		r.Path, r.Header[name] = path, strings.Split(values, "\n")
+		r.Header["Authorization"] = []string{authorization}
 		v, err := docVerifier().Verify(r, docTime, docLookup)
 		wantRefusal(t, err)
-		if err == nil && value != good {
-			a, _ := parseAuthorization(value)
+		if claimed := Claimed(r); err == nil {
+			a, _ := parseAuthorization(authorization)
 			b, _ := parseAuthorization(good)
-			if a.signature != b.signature || v.Key != docKey {
-				t.Fatalf("%q verifies", value)
+			plain, _ := url.PathUnescape(path)
+			if a.signature != b.signature || v.Key != docKey || claimed != docKey || plain != "/b/k" {
+				t.Fatalf("%q verifies for %q", authorization, path)
 			}
 		}
 	})

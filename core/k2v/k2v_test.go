@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"granary/core/bucket"
+	"granary/core/codec"
 	"granary/core/crdt"
 	"granary/core/crdt/crdttest"
 	"granary/core/rt"
@@ -265,12 +266,19 @@ func FuzzToken(f *testing.F) {
 	})
 }
 
+// FuzzMarker changes what a marker holds, since a client can compute its checksum.
+//
 //fuzz:others
 func FuzzMarker(f *testing.F) {
-	text, _ := marker{Clock: crdt.Context{{Node: 1, Time: 2}},
-		Items: []seenItem{{"a", crdt.Context{{Node: 2, Time: 1}}}}}.encode()
-	f.Add(text)
-	f.Fuzz(func(t *testing.T, text string) {
+	seed, _ := codec.Marshal(marker{Clock: crdt.Context{{Node: 1, Time: 2}, {Node: 3, Time: 1}}, Floor: 1,
+		Items: []seenItem{{"a", crdt.Context{{Node: 2, Time: 1}}}, {"b", nil}}, Cursors: []cursor{{}}})
+	f.Add(seed)
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		var m marker
+		if codec.Unmarshal(raw, &m) != nil {
+			return
+		}
+		text, _ := m.encode()
 		m, err := parseMarker(text)
 		if err != nil {
 			return

@@ -2,6 +2,7 @@ package object
 
 import (
 	"bytes"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"granary/core/block"
 	"granary/core/hlc"
+	"granary/core/table"
 )
 
 // genLayout draws a version with content in blocks.
@@ -234,5 +236,32 @@ func FuzzSplitUpload(f *testing.F) {
 		_ = keyLen(sort)
 		_ = skipParts(sort)
 		_ = uploadOf(sort)
+		_, _, _ = splitGarbage(sort)
+	})
+}
+
+// FuzzMarkers: a token of a listing, an upload id or a version id is taken, or refused as such.
+//
+//fuzz:strangers
+func FuzzMarkers(f *testing.F) {
+	f.Add("a/b/", "", "a/", "/")
+	f.Add("a\x00", UploadID{1}.String(), "", "")
+	f.Add("a", NullVersion, "", "")
+	for _, raw := range [][]byte{table.AfterKey([]byte("k")).Encode(), make([]byte, plainLen)} {
+		f.Add("a", base64.RawURLEncoding.EncodeToString(raw), "", "")
+	}
+	f.Fuzz(func(t *testing.T, key, marker, prefix, delimiter string) {
+		_, objects := ListQuery{After: key, Token: marker, Prefix: prefix, Delimiter: delimiter}.from()
+		_, uploads := uploadsFrom(key, marker, prefix, delimiter)
+		for _, err := range []error{objects, uploads} {
+			if err != nil && !errors.Is(err, ErrBadToken) {
+				t.Error(err)
+			}
+		}
+		sort, err := versionSort(Key(key), marker)
+		if err != nil && !errors.Is(err, ErrBadVersion) ||
+			err == nil && unescapePrefix(sort[:keyLen(sort)]) != key {
+			t.Errorf("version %q of %q: %q, %v", marker, key, sort, err)
+		}
 	})
 }

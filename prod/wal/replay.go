@@ -30,6 +30,8 @@ func Replay(path string, id, applied uint64, f func(record []byte) error) error 
 		switch {
 		case first == nil:
 			next = 0 // for replay to look whether records follow
+		case len(first) < 8:
+			return fmt.Errorf("%w: %s: segment %d begins with %d bytes", ErrDamaged, path, n, len(first))
 		case n == applied+2 && int64(binary.LittleEndian.Uint64(first)) != end:
 			return fmt.Errorf("%w: %s: segment %d ends at %d, but had %d bytes", ErrDamaged, path, n-1, end,
 				binary.LittleEndian.Uint64(first))

@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -568,21 +570,23 @@ func (p panicking) All() ([]bucket.Bucket, error) { panic(p.value) }
 //
 //fuzz:others
 func FuzzBodies(f *testing.F) {
-	paths := []string{"/v1/buckets", "/v1/buckets/photos/allow", "/v1/buckets/photos/deny", "/v1/keys",
-		"/v1/keys/import",
-		"/v1/layout/assign", "/v1/init", "/v1/join", "/v1/layout/params", "/v1/layout/remove",
-		"/v1/layout/revert", "/v1/layout/apply", "/v1/layout/simulate", "/v1/layout/rebalance",
-		"/v1/layout/buy", "/v1/buckets/photos/cors"}
-	f.Add(0, `{"name":"docs"}`)
-	f.Add(4, `{"id":"GKB","secret":"sixteencharacters"}`)
-	f.Add(7, `{"token":"granary-join-owFu","zone":"z"}`)
-	f.Add(15, `{"CORSRules":[{"AllowedOrigins":["*"],"AllowedMethods":["GET"],"MaxAgeSeconds":1}]}`)
-	f.Fuzz(func(t *testing.T, at int, body string) {
-		var out json.RawMessage
-		method, path := "POST", paths[uint(at)%uint(len(paths))]
-		if strings.HasSuffix(path, "/cors") {
-			method = "PUT"
+	routes := slices.DeleteFunc(slices.Sorted(maps.Keys(newWorld().api.scopes)),
+		func(route string) bool { return !strings.HasPrefix(route, "P") })
+	seeds := map[string]string{"POST /v1/buckets": `{"name":"docs"}`,
+		"POST /v1/keys/import":        `{"id":"GKB","secret":"sixteencharacters"}`,
+		"POST /v1/join":               `{"token":"granary-join-owFu","zone":"z"}`,
+		"POST /v1/tokens":             `{"name":"a","scope":"read","valid_seconds":1}`,
+		"PUT /v1/buckets/{name}/cors": `{"CORSRules":[{"AllowedOrigins":["*"],"AllowedMethods":["GET"]}]}`}
+	for i, route := range routes {
+		f.Add(uint8(i), "{}")
+		if seed, ok := seeds[route]; ok {
+			f.Add(uint8(i), seed)
 		}
+	}
+	names := strings.NewReplacer("{name}", "photos", "{id}", "GKA", "{node}", "there")
+	f.Fuzz(func(t *testing.T, at uint8, body string) {
+		var out json.RawMessage
+		method, path, _ := strings.Cut(names.Replace(routes[int(at)%len(routes)]), " ")
 		newWorld().do(t, method, path, body, &out)
 	})
 }

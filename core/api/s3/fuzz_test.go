@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"crypto/tls"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -191,7 +192,7 @@ func FuzzDocuments(f *testing.F) {
 		d := smallDocuments[int(kind)%len(smallDocuments)]
 		resp := put(d.target, body)
 		status, said := resp.StatusCode, text(resp)
-		if status < 200 || status >= 500 && status != http.StatusNotImplemented || len(said) > 4096 {
+		if broke(resp) || len(said) > 4096 {
 			t.Fatalf("%s with %q: %d %s", d.target, body, status, said)
 		}
 		if status != http.StatusOK || !d.read {
@@ -234,10 +235,15 @@ func FuzzRoute(f *testing.F) {
 				t.Fatalf("%s %s: the refused header %q went through", method, target, header)
 			}
 		}
-		if resp := w.serve(r); resp.StatusCode < 400 {
+		if resp := w.serve(r); resp.StatusCode < 400 || broke(resp) {
 			t.Fatalf("%s %s without a signature: %d", method, target, resp.StatusCode)
 		}
 	})
+}
+
+// broke reports whether the server failed. A panic gives the status 500, or an answer that is cut off.
+func broke(resp *http.Response) bool {
+	return resp.StatusCode < 200 || resp.StatusCode >= 500 && resp.StatusCode != http.StatusNotImplemented
 }
 
 // FuzzForm sends forms. An upload needs a signed policy, and gets no further than that allows.
@@ -254,7 +260,7 @@ func FuzzForm(f *testing.F) {
 		w := newWorld(t)
 		r := w.request(ask{method: "POST", target: "/bucket", key: "-", body: body})
 		r.Header.Set("Content-Type", contentType)
-		if resp := w.serve(r); resp.StatusCode >= 500 && resp.StatusCode != http.StatusNotImplemented {
+		if resp := w.serve(r); broke(resp) {
 			t.Errorf("%q: %d %s", body, resp.StatusCode, text(resp))
 		}
 		for key := range w.store.objects[bucketID("bucket")] {
@@ -265,24 +271,71 @@ func FuzzForm(f *testing.F) {
 	})
 }
 
+// publicSeeds have a request for each kind of header or body that needs no signature, and its status.
+var publicSeeds = []struct {
+	status                        int
+	method, target, headers, body string
+}{
+	{206, "GET", "/bucket/a", "Range: bytes=1-2", ""},
+	{206, "GET", "/bucket/a?partNumber=1", "If-Modified-Since: Sun, 06 Nov 1994 08:49:37 GMT", ""},
+	{304, "GET", "/bucket/a", `If-None-Match: W/"x", ` + md5Of("hello") + "\nIf-Match: *", ""},
+	{200, "GET", "/bucket/a?attributes", "X-Amz-Object-Attributes: ETag, ObjectParts\nX-Amz-Max-Parts: 1", ""},
+	{200, "GET", "/bucket?list-type=2&prefix=a&delimiter=/&max-keys=1", "Referer: https://a.example/", ""},
+	{200, "GET", "/bucket?versions&key-marker=a&encoding-type=url", "User-Agent: a", ""},
+	{200, "GET", "/bucket/a?uploadId=ID&part-number-marker=0&max-parts=1", "", ""},
+	{200, "PUT", "/bucket/b", "X-Amz-Meta-A: =?UTF-8?B?w7w=?=\nX-Amz-Tagging: k=v\nIf-None-Match: *", "hello"},
+	{200, "PUT", "/bucket/b", strings.Join(customer(ssecPrefix, strings.Repeat("k", 32)), "\n"), "hello"},
+	{200, "PUT", "/bucket/b", "X-Amz-Content-Sha256: STREAMING-UNSIGNED-PAYLOAD-TRAILER\n" +
+		"X-Amz-Decoded-Content-Length: 5\nX-Amz-Trailer: x-amz-checksum-crc32\n" +
+		"Content-Encoding: aws-chunked, gzip", "5\r\nhello\r\n0\r\nx-amz-checksum-crc32:NhCmhg==\r\n\r\n"},
+	{200, "PUT", "/bucket/b", "Content-Md5: XUFAKrxLKna5cZ2REBfFkg==\nX-Amz-Storage-Class: STANDARD", "hello"},
+	{403, "PUT", "/bucket/b", headerLockMode + ": GOVERNANCE\n" + headerLockUntil +
+		": 2100-01-01T00:00:00Z\n" + headerLegalHold + ": ON", "hello"},
+	{200, "PUT", "/bucket/b", "X-Amz-Copy-Source: bucket/a\nX-Amz-Metadata-Directive: REPLACE\n" +
+		"X-Amz-Copy-Source-If-Match: *", ""},
+	{200, "PUT", "/bucket/a?uploadId=ID&partNumber=2", "X-Amz-Copy-Source: bucket/a\n" +
+		"X-Amz-Copy-Source-Range: bytes=0-1", ""},
+	{200, "POST", "/bucket/b?uploads", "X-Amz-Checksum-Algorithm: CRC32\nX-Amz-Checksum-Type: FULL_OBJECT", ""},
+	{200, "POST", "/bucket/a?uploadId=ID", "X-Amz-Mp-Object-Size: 5", "<CompleteMultipartUpload><Part>" +
+		"<PartNumber>1</PartNumber><ETag>" + md5Of("hello") + "</ETag></Part></CompleteMultipartUpload>"},
+	{204, "DELETE", "/bucket/a", "If-Match: " + md5Of("hello"), ""},
+}
+
 // FuzzPublic sends requests without a signature to a bucket in which everybody may do everything. None of
-// them makes the server fail.
+// them makes the server fail. Each header has a line, and ID in a target is an upload with one part.
 //
 //fuzz:strangers
 func FuzzPublic(f *testing.F) {
-	f.Add("GET", "/bucket/a?partNumber=1", "Range", "bytes=1-2", "")
-	f.Add("PUT", "/bucket/b", "X-Amz-Meta-A", "b", "hello")
-	f.Add("GET", "/bucket?list-type=2&prefix=a&delimiter=/&max-keys=1", "If-None-Match", `"x"`, "")
-	f.Add("POST", "/bucket/a?uploadId=1", "X-Amz-Checksum-Crc32", "AAAAAA==",
-		"<CompleteMultipartUpload><Part></Part></CompleteMultipartUpload>")
-	f.Fuzz(func(t *testing.T, method, target, header, value, body string) {
+	first := newWorld(f)
+	first.setPolicy(everything, `{"Effect":"Deny","Principal":"*","Action":"s3:ListBucket","Resource":"*",
+		"Condition":{"NumericGreaterThan":{"s3:max-keys":"5000"},"StringLike":{"aws:Referer":"*no*"}}}`,
+		`{"Effect":"Deny","Principal":"*","Action":"s3:PutObject","Resource":"*","Condition":{
+		"StringLike":{"s3:x-amz-copy-source":"no/*"},"StringEquals":{"s3:RequestObjectTag/k":"no"}}}`)
+	send := func(t testing.TB, method, target, headers, body string) *http.Response {
 		w := newWorld(t)
-		w.setPolicy(everything)
+		b := w.store.buckets["bucket"]
+		b.Policy, b.ObjectLock = first.store.buckets["bucket"].Policy, &bucket.ObjectLock{}
+		w.store.buckets["bucket"] = b
 		w.put("a", "hello")
-		r := w.request(ask{method: "GET", target: target, key: "-", body: body})
-		r.Method, r.ContentLength = method, int64(len(body))
-		r.Header.Set(header, value)
-		if resp := w.serve(r); resp.StatusCode >= 500 && resp.StatusCode != http.StatusNotImplemented {
+		if strings.Contains(target, "=ID") {
+			id, _ := w.store.CreateUpload(t.Context(), b.ID, "a", nil, "", "", nil)
+			w.must(200, ask{method: "PUT", target: "/bucket/a?partNumber=1&uploadId=" + id.String(),
+				body: "hello"})
+			target = strings.Replace(target, "=ID", "="+id.String(), 1)
+		}
+		r := w.request(ask{method: "GET", target: target, key: "-", body: body,
+			headers: strings.Split(headers, "\n")})
+		r.Method, r.ContentLength, r.TLS = method, int64(len(body)), &tls.ConnectionState{}
+		return w.serve(r)
+	}
+	for _, s := range publicSeeds {
+		if resp := send(f, s.method, s.target, s.headers, s.body); resp.StatusCode != s.status {
+			f.Errorf("%+v: %d %s", s, resp.StatusCode, text(resp))
+		}
+		f.Add(s.method, s.target, s.headers, s.body)
+	}
+	f.Fuzz(func(t *testing.T, method, target, headers, body string) {
+		if resp := send(t, method, target, headers, body); broke(resp) {
 			t.Errorf("%s %s: %d %s", method, target, resp.StatusCode, text(resp))
 		}
 	})

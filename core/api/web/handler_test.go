@@ -249,6 +249,7 @@ func TestRatesAndAudit(t *testing.T) {
 //fuzz:strangers
 func FuzzPage(f *testing.F) {
 	f.Add("blog.web.example", "/docs?a=b", "Accept-Encoding", "br;q=0.5, gzip")
+	f.Add("blog", "/style.css", "Accept-Encoding", "br;q=0.5, gzip, *;q=0")
 	f.Add("BLOG.web.example:80", "/old/docs/", "Range", "bytes=0-1")
 	f.Add("blog", "/archive/%2f", "If-None-Match", "*")
 	f.Add("[::1]", "/moved", "Origin", "https://a.example")

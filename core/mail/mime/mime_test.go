@@ -229,6 +229,23 @@ func TestFolded(t *testing.T) {
 	}
 }
 
+// FuzzFolded: a text is folded alike, wherever a piece ends.
+//
+//fuzz:others
+func FuzzFolded(f *testing.F) {
+	f.Add("ü\u0301\u0323\ufdfa end", uint8(3))
+	f.Fuzz(func(t *testing.T, end string, short uint8) {
+		text := strings.Repeat("x", foldStep-int(short)) + strings.ToValidUTF8(end, "?")
+		whole := ""
+		for piece := range Folded(text) {
+			whole += piece[min(len(whole), NeedleMax):]
+		}
+		if whole != Fold(text) {
+			t.Errorf("%q, %d bytes before the step", end, short)
+		}
+	})
+}
+
 func TestSentDate(t *testing.T) {
 	for value, want := range map[string]string{
 		"Fri, 25 Dec 2026 18:30:00 +0130 (CET)": "2026-12-25T18:30:00+01:30",
