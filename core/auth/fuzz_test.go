@@ -56,7 +56,7 @@ func FuzzChunkReader(f *testing.F) {
 //fuzz:strangers
 func FuzzAuthorization(f *testing.F) {
 	good := signed(f).Header["Authorization"][0]
-	f.Add(docAuth("host;x-amz-content-sha256;x-amz-date", emptySHA256), "/b/k", "X-Amz-Date", "20130524T0000Z")
+	f.Add(docAuth("host;x-amz-content-sha256;x-amz-date", emptySHA256), "/b/k", "X-Amz-Date", "20130524T0Z")
 	f.Add("AWS4-HMAC-SHA256 Credential=a/b/c/d/e/aws4_request, SignedHeaders=host, Signature=", "/", "A", "")
 	f.Add("AWS a:b", "/b/k", "Date", "Fri, 24 May 2013 00:00:00 GMT")
 	f.Add(good, "/b/k", "X-Amz-Meta-A", "one")

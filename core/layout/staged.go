@@ -1,6 +1,7 @@
 package layout
 
 import (
+	"fmt"
 	"slices"
 
 	"granary/core/crdt"
@@ -29,10 +30,13 @@ type Wish struct {
 //
 // Errors: ErrParams.
 func (w Wish) Validate(node rt.NodeID) error {
-	if w.Remove {
-		return nil
+	switch {
+	case !w.Remove:
+		return Role{Node: node, Zone: w.Zone, Capacity: w.Capacity, Tags: w.Tags}.Validate()
+	case w.Zone != "" || w.Capacity > 0 || len(w.Tags) > 0:
+		return fmt.Errorf("node %s is to be removed, and has a role: %w", node.Short(), ErrParams)
 	}
-	return Role{Node: node, Zone: w.Zone, Capacity: w.Capacity, Tags: w.Tags}.Validate()
+	return nil
 }
 
 // Join implements crdt.Lattice: for each role and the parameters, the later stamp wins.

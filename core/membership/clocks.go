@@ -19,7 +19,9 @@ const (
 type clocks struct {
 	readings map[rt.NodeID]clockReading
 	offset   time.Duration // of our wall clock from the median
-	warned   bool
+	// correction is what a majority last said that our wall clock needs.
+	correction time.Duration
+	warned     bool
 }
 
 type clockReading struct {
@@ -53,7 +55,7 @@ func (c *Cluster) onClockReading(peer rt.NodeID, resp *gossipResponse, took time
 	}
 	voters := c.doc.judges(rt.NodeID{}).Nodes
 	offset, correction, reached := c.clocks.compare(voters, c.env.Self(), now, own)
-	c.clocks.offset = offset
+	c.clocks.offset, c.clocks.correction = offset, correction
 	c.adoptCompliance(voters)
 	warn := max(offset, -offset) > ClockWarn
 	changed := warn != c.clocks.warned
@@ -80,6 +82,9 @@ func (c *Cluster) onClockReading(peer rt.NodeID, resp *gossipResponse, took time
 // compare returns how far our wall clock is ahead of the median of all fresh readings, ours included. A
 // majority of the voters agrees that it needs at least the correction, in its direction. reached is the
 // newest stamp that a majority is known to have reached.
+//
+// While a voter is silent, this node votes with its corrected clock. Else one of three would fall back to its
+// wrong clock as soon as another one stops.
 func (k *clocks) compare(voters []rt.NodeID, self rt.NodeID, now time.Duration, own hlc.Stamp) (
 	offset, correction time.Duration, reached hlc.Stamp) {
 	var walls []time.Duration
@@ -100,8 +105,13 @@ func (k *clocks) compare(voters []rt.NodeID, self rt.NodeID, now time.Duration, 
 	majority := len(voters)/2 + 1
 	slices.Sort(walls)
 	slices.Sort(stamps)
-	if n := len(walls); n >= majority {
-		correction = max(walls[n-majority], 0) + min(walls[majority-1], 0)
+	votes := slices.Clone(walls)
+	if len(walls) < len(voters) && slices.Contains(voters, self) {
+		votes[slices.Index(votes, 0)] = k.correction
+		slices.Sort(votes)
+	}
+	if n := len(votes); n >= majority {
+		correction = max(votes[n-majority], 0) + min(votes[majority-1], 0)
 	}
 	if n := len(stamps); n >= majority {
 		reached = stamps[n-majority]

@@ -289,11 +289,13 @@ func (c *Cluster) merge(ctx context.Context, from rt.NodeID, theirs document) (b
 	if len(doc.ID) > 0 && len(theirs.ID) > 0 && string(doc.ID) != string(theirs.ID) {
 		return false, fmt.Errorf("peer belongs to cluster %x, this node to %x", theirs.ID, doc.ID)
 	}
-	theirs = c.credible(from, doc, theirs)
-	if theirs.Newer(doc.Layouts) {
+	if theirs.Newer(doc.Layouts) { // first, since its numbers bound loops
 		if err := theirs.Layouts.Validate(); err != nil {
 			return false, fmt.Errorf("from a peer: %w", err)
 		}
+	}
+	c.remind(from, doc, theirs)
+	if theirs = c.credible(from, doc, theirs); theirs.Newer(doc.Layouts) {
 		c.verify(theirs.Layout, doc.Layout)
 	}
 	return c.commit(doc.Join(theirs))

@@ -40,6 +40,8 @@ var (
 		"the node has asked for too many removals in an hour: ask another one"))
 	ErrNoVoter = rpc.RegisterError("cluster.no_voter", errors.New(
 		"only a storage node may remove members: run the command there"))
+	ErrSkew = rpc.RegisterError("cluster.clocks", errors.New(
+		"the clocks of the nodes differ by more than 15 minutes: set them, for example by NTP"))
 )
 
 // consentRequest asks for a removal. It is signed, so that members can show it to each other.
@@ -106,7 +108,7 @@ func (c *Cluster) signedRequest(node rt.NodeID) *consentRequest {
 // gets consent for less than half of the storage nodes in an hour, from all members together. So a stolen
 // node cannot remove the others.
 //
-// Errors: ErrNoVoter, ErrManyRemovals, ErrChanged.
+// Errors: ErrNoVoter, ErrManyRemovals, ErrChanged, ErrSkew.
 func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consentRequest) (*struct{}, error) {
 	if c.newRequest(from, req.Node).Stores && !req.Stores {
 		c.exchange(ctx, from, false) // the asker may know that a migration has ended
@@ -118,8 +120,7 @@ func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consen
 	case here.Stores && !req.Stores:
 		return nil, ErrChanged
 	case here.At.Sub(req.At).Abs() > requestSkew:
-		return nil, fmt.Errorf("the clock of node %s is %v from that of node %s: correct it", from.Short(),
-			here.At.Sub(req.At).Abs().Round(time.Second), c.env.Self().Short())
+		return nil, ErrSkew
 	}
 	ok := c.grant(*req)
 	if ok && req.Stores {
@@ -140,6 +141,30 @@ func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consen
 	c.lock.Unlock()
 	c.env.Warn("a member is being removed", "node", req.Node.Short(), "by", from.Short())
 	return &struct{}{}, nil
+}
+
+// remind asks a peer for its consent again, if its document lacks a removal that this node made in the last
+// hour. The peer was away, or has restarted. Without this, two such peers would wait for each other's word.
+func (c *Cluster) remind(peer rt.NodeID, ours, theirs document) {
+	c.lock.Lock()
+	requests := c.consents.requests
+	c.lock.Unlock()
+	now := c.clock.Wall()
+	for _, r := range requests {
+		if r.By != c.env.Self() || now.Sub(r.At) >= removalsPer || r.Node == peer || !ours.removed(r.Node) ||
+			!theirs.present(r.Node) {
+			continue
+		}
+		r.At = now
+		r.Proof = c.sign(r.message())
+		c.group.Go("cluster remind", func(ctx context.Context) error {
+			c.askAll(ctx, []rt.NodeID{peer}, func(ctx context.Context, id rt.NodeID) error {
+				_, err := methodConsent.Call(ctx, c.endpoint, id, &r)
+				return err // the next gossip tries again
+			})
+			return nil
+		})
+	}
 }
 
 // consented reports whether this node has lately agreed that a member removes another one.

@@ -38,7 +38,7 @@ func (c *Cluster) credible(from rt.NodeID, ours, theirs document) document {
 	latest := max(c.clock.Limit(), ours.stamp()+stampsUnseen)
 	theirs.Members = theirs.Members.Select(func(id rt.NodeID, m membership) (membership, bool) {
 		known, ok := ours.Members.Get(id)
-		if reflect.DeepEqual(known, m) {
+		if ok && reflect.DeepEqual(known, m) {
 			return m, true
 		}
 		m.Removed, m.Info = m.Removed && removed[id], timely(latest, m.Info)

@@ -3,6 +3,7 @@ package membership
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"reflect"
@@ -583,6 +584,74 @@ func TestLongStoreID(t *testing.T) {
 	after := before.Join(progressDelta(self, before.progressOf(self).WithStore(long)))
 	w.send(w.liar, w.honest[0], w.liar.c.signed(before, after))
 	w.check("a long id of a store")
+}
+
+// TestLiesInSeveralFields: each of these needs more than one forged field, and would stop a node.
+func TestLiesInSeveralFields(t *testing.T) {
+	w := newLied(t, 71)
+	for name, lie := range map[string]func(*document){
+		"a next layout of endless partitions": func(d *document) {
+			next := *d.Layout
+			next.Number, next.Parent = next.Number+1, d.Layout.Hash()
+			next.Params = layout.Params{Partitions: 1 << 62}
+			made, _ := d.Past.Get(crdt.Uint(d.Number()))
+			d.Past = d.Past.With(crdt.Uint(next.Number), made)
+			d.Layout, d.Before = &next, nil
+		},
+		"members without a word": func(d *document) {
+			for i := range 1000 {
+				d.Members = d.Members.With(rt.NodeID{1, byte(i), byte(i >> 8)}, membership{})
+			}
+		},
+		"a removal with a long zone": func(d *document) {
+			d.Staged.Roles = d.Staged.Roles.With(w.liar.env.Self(), crdt.LWW[layout.Wish]{Stamp: w.now(),
+				Value: layout.Wish{Remove: true, Zone: layout.ZoneName(strings.Repeat("x", 100_000))}})
+		},
+	} {
+		doc := w.liar.c.document()
+		lie(&doc)
+		w.send(w.liar, w.honest[0], doc)
+		w.check(name)
+	}
+	w.end()
+}
+
+// TestRestartAfterConsent: a node restarts while the asker waits for a silent one. Both hear of the removal.
+func TestRestartAfterConsent(t *testing.T) {
+	w := newLied(t, 72)
+	asker, restarting, silent := w.honest[0], w.honest[1], w.honest[2]
+	if err := w.net.Model().Isolate(silent.name); err != nil {
+		t.Fatal(err)
+	}
+	asker.env.Go("remove", func() {
+		if _, err := asker.c.RemoveNow(asker.env.Background(), w.liar.env.Self()); err != nil {
+			t.Error(err)
+		}
+	})
+	w.run(compareTime + time.Second)
+	restarting.env.Kill()
+	w.boot(restarting)
+	w.run(10 * time.Second)
+	w.net.Model().Clear()
+	w.within(time.Minute, func() bool {
+		return !restarting.c.Admits(w.liar.env.Self()) && !silent.c.Admits(w.liar.env.Self())
+	})
+}
+
+// TestRemovalNamesClocks: the operator is told that clocks are in the way, and not that nodes are missing.
+func TestRemovalNamesClocks(t *testing.T) {
+	w := newTestCluster(t, 73, 3)
+	w.form(3)
+	w.machines[2].env.Kill()
+	w.run(2 * readingAge)
+	w.machines[1].env.SetWallOffset(2 * requestSkew)
+	err := w.on(w.machines[0], func(ctx context.Context, c *Cluster) error {
+		_, err := c.RemoveNow(ctx, w.machines[2].env.Self())
+		return err
+	})
+	if !errors.Is(err, ErrSkew) {
+		t.Error(err)
+	}
 }
 
 // TestThiefCannotStay: a stolen node asks for consent all the time, and is removed all the same.

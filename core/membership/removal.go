@@ -109,7 +109,7 @@ func (c *Cluster) remove(ctx context.Context, node rt.NodeID) (unheard []rt.Node
 		return err
 	})
 	if judges := doc.judges(node); !judges.Writes(in(agreed)) {
-		for _, kind := range []error{ErrManyRemovals, ErrNoVoter} {
+		for _, kind := range []error{ErrManyRemovals, ErrNoVoter, ErrSkew} {
 			if errors.Is(err, kind) {
 				return nil, fmt.Errorf("node %s was not removed: %w", node.Short(), kind)
 			}

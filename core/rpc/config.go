@@ -71,7 +71,8 @@ type Config struct {
 	// RequestsMax bounds the requests in progress for one peer.
 	RequestsMax int
 	// InboundMaxBytes bounds the memory reserved for messages and bodies of the requests in progress, of all
-	// peers together. A request with a body reserves a window.
+	// peers together. A request with a body reserves a window. One peer gets three quarters at most, so a
+	// stolen node cannot keep out the calls that remove it.
 	InboundMaxBytes int64
 	// BulkConnsMax is how many Bulk connections may be dialled to one peer. Another one is opened when all
 	// have two calls in progress.

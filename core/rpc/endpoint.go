@@ -144,13 +144,16 @@ func (ep *Endpoint) admit(p *peer, st *stream, method []byte) status {
 	}
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
-	if p.serving >= ep.cfg.RequestsMax || ep.inbound+bytes > ep.cfg.InboundMaxBytes {
+	most := ep.cfg.InboundMaxBytes
+	greedy := p.serving >= ep.cfg.RequestsMax || p.serving > 0 && p.inbound+bytes > most/4*3
+	if greedy || ep.inbound+bytes > most {
 		ep.tally.overloaded.Add(1)
 		return statusOverloaded
 	}
 	p.serving++
 	ep.requests++
 	ep.inbound += bytes
+	p.inbound += bytes
 	st.handler, st.reserved = h, bytes
 	return statusOK
 }
@@ -164,6 +167,7 @@ func (ep *Endpoint) release(st *stream) {
 	}
 	st.released = true
 	ep.inbound -= st.reserved
+	st.c.peer.inbound -= st.reserved
 	ep.requests--
 	st.c.peer.serving--
 	if ep.inbound < 0 || st.c.peer.serving < 0 {

@@ -47,9 +47,10 @@ func (r *RTT) add(sample time.Duration) {
 // peer is the state of an endpoint about another node. The endpoint's lock protects it.
 type peer struct {
 	id       rt.NodeID
-	conns    int  // open, dialled there or here
-	serving  int  // requests of it in progress
-	called   bool // this node has called it
+	conns    int   // open, dialled there or here
+	serving  int   // requests of it in progress
+	inbound  int64 // bytes that are reserved for them
+	called   bool  // this node has called it
 	meta     slot
 	bulk     []slot
 	parallel []*conn

@@ -11,6 +11,22 @@ import (
 	"granary/core/node"
 )
 
+// A node keeps the correction of its clock when one of the two others stops, until its clock is set.
+func TestCorrectionOutlastsStop(t *testing.T) {
+	w, _ := newBucket(t, 3)
+	wrong := w.Machines[1]
+	wrong.SetWall(-2 * time.Hour)
+	w.mustRun(t, 10*time.Second)
+	w.Crash(w.Machines[2])
+	for _, when := range []string{"wrong", "set again"} {
+		w.mustRun(t, 3*time.Minute)
+		if off := wrong.Node.Env().Wall().Sub(w.Env.Wall()); off.Abs() > time.Second {
+			t.Errorf("with a clock that is %s, the node is off by %v", when, off)
+		}
+		wrong.SetWall(0)
+	}
+}
+
 // A presigned URL is valid for its time by the median clock of the cluster, also at a node whose clock is
 // wrong.
 func TestPresignedURLEndsByMedianClock(t *testing.T) {

@@ -279,15 +279,16 @@ var publicSeeds = []struct {
 	{206, "GET", "/bucket/a", "Range: bytes=1-2", ""},
 	{206, "GET", "/bucket/a?partNumber=1", "If-Modified-Since: Sun, 06 Nov 1994 08:49:37 GMT", ""},
 	{304, "GET", "/bucket/a", `If-None-Match: W/"x", ` + md5Of("hello") + "\nIf-Match: *", ""},
-	{200, "GET", "/bucket/a?attributes", "X-Amz-Object-Attributes: ETag, ObjectParts\nX-Amz-Max-Parts: 1", ""},
+	{200, "GET", "/bucket/a?attributes", "X-Amz-Object-Attributes: ETag,ObjectParts\nX-Amz-Max-Parts: 1", ""},
 	{200, "GET", "/bucket?list-type=2&prefix=a&delimiter=/&max-keys=1", "Referer: https://a.example/", ""},
 	{200, "GET", "/bucket?versions&key-marker=a&encoding-type=url", "User-Agent: a", ""},
 	{200, "GET", "/bucket/a?uploadId=ID&part-number-marker=0&max-parts=1", "", ""},
-	{200, "PUT", "/bucket/b", "X-Amz-Meta-A: =?UTF-8?B?w7w=?=\nX-Amz-Tagging: k=v\nIf-None-Match: *", "hello"},
+	{200, "PUT", "/bucket/b", "X-Amz-Meta-A: =?UTF-8?B?w7w=?=\nX-Amz-Tagging: k=v\nIf-None-Match: *", "hi"},
 	{200, "PUT", "/bucket/b", strings.Join(customer(ssecPrefix, strings.Repeat("k", 32)), "\n"), "hello"},
 	{200, "PUT", "/bucket/b", "X-Amz-Content-Sha256: STREAMING-UNSIGNED-PAYLOAD-TRAILER\n" +
 		"X-Amz-Decoded-Content-Length: 5\nX-Amz-Trailer: x-amz-checksum-crc32\n" +
-		"Content-Encoding: aws-chunked, gzip", "5\r\nhello\r\n0\r\nx-amz-checksum-crc32:NhCmhg==\r\n\r\n"},
+		"Content-Encoding: aws-chunked, gzip",
+		"5\r\nhello\r\n0\r\nx-amz-checksum-crc32:NhCmhg==\r\n\r\n"},
 	{200, "PUT", "/bucket/b", "Content-Md5: XUFAKrxLKna5cZ2REBfFkg==\nX-Amz-Storage-Class: STANDARD", "hello"},
 	{403, "PUT", "/bucket/b", headerLockMode + ": GOVERNANCE\n" + headerLockUntil +
 		": 2100-01-01T00:00:00Z\n" + headerLegalHold + ": ON", "hello"},
@@ -295,7 +296,8 @@ var publicSeeds = []struct {
 		"X-Amz-Copy-Source-If-Match: *", ""},
 	{200, "PUT", "/bucket/a?uploadId=ID&partNumber=2", "X-Amz-Copy-Source: bucket/a\n" +
 		"X-Amz-Copy-Source-Range: bytes=0-1", ""},
-	{200, "POST", "/bucket/b?uploads", "X-Amz-Checksum-Algorithm: CRC32\nX-Amz-Checksum-Type: FULL_OBJECT", ""},
+	{200, "POST", "/bucket/b?uploads", "X-Amz-Checksum-Algorithm: CRC32\nX-Amz-Checksum-Type: FULL_OBJECT",
+		""},
 	{200, "POST", "/bucket/a?uploadId=ID", "X-Amz-Mp-Object-Size: 5", "<CompleteMultipartUpload><Part>" +
 		"<PartNumber>1</PartNumber><ETag>" + md5Of("hello") + "</ETag></Part></CompleteMultipartUpload>"},
 	{204, "DELETE", "/bucket/a", "If-Match: " + md5Of("hello"), ""},

@@ -213,7 +213,14 @@ func callEnvelope(e *env) {
 	e.close(p)
 }
 
+// callOverload: one peer's requests are bounded by their number, and by a share of the memory.
 func callOverload(e *env) {
+	overload(e, 0, func(c *rpc.Config) { c.RequestsMax = 3 })
+	overload(e, 2<<20-10_000, func(c *rpc.Config) { c.InboundMaxBytes = 8 << 20 })
+}
+
+// overload expects that three requests of a size leave no room for a fourth.
+func overload(e *env, size int, limit func(*rpc.Config)) {
 	gate := rt.NewFuture[int](e.rt())
 	entered := rt.NewQueue[int](e.rt(), 10)
 	p := e.pair(func(p *pair) {
@@ -223,9 +230,9 @@ func callOverload(e *env) {
 			_, err := gate.Get(ctx)
 			return req, err
 		})
-	}, func(c *rpc.Config) { c.RequestsMax = 3 })
+	}, limit)
 	wait := func() {
-		if _, err := methodWait.Call(e.ctx(), p.a, p.idb, &text{}); err != nil {
+		if _, err := methodWait.Call(e.ctx(), p.a, p.idb, &text{Data: pattern(1, size)}); err != nil {
 			e.Errorf("a waiting call: %v", err)
 		}
 	}
