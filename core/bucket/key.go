@@ -180,10 +180,14 @@ func (s *Store) writeKey(ctx context.Context, k Key, stamp hlc.Stamp) (Key, erro
 	return k, write(ctx, s, s.rows.keys, string(k.ID), row)
 }
 
-// RotateKey gives an access key a new secret. The former one stays valid for overlap; one from an earlier
-// rotation ends at once. Of two concurrent changes of a key one wins.
+// ErrRotating refuses a rotation with an overlap during another overlap. It would end the oldest secret,
+// which programs may still use: perhaps nobody has seen the answer of the first rotation.
+var ErrRotating = errors.New("its former secret is still valid")
+
+// RotateKey gives an access key a new secret. The former one stays valid for overlap. Without an overlap, one
+// from an earlier rotation ends too. Of two concurrent rotations one wins.
 //
-// Errors: ErrNoSuchKey, ErrKeyEnded; *quorum.Error.
+// Errors: ErrNoSuchKey, ErrKeyEnded, ErrRotating; *quorum.Error.
 func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) (Key, error) {
 	row, stamp, err := readForChange(ctx, s, s.rows.keys, "key", string(id))
 	if err != nil {
@@ -195,6 +199,9 @@ func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) 
 		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
 	case ended(k.Expires, s.env.Wall()):
 		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrKeyEnded)
+	case overlap > 0 && len(k.secrets(s.env.Wall())) > 1:
+		return Key{}, fmt.Errorf("access key %.40q: %w, until %s", id, ErrRotating,
+			k.FormerUntil.Format(time.RFC3339))
 	}
 	k.Former, k.FormerUntil, k.Secret = "", time.Time{}, s.newSecret()
 	if overlap > 0 {

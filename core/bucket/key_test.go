@@ -56,6 +56,13 @@ func TestRotation(t *testing.T) {
 		k, err = s.RotateKey(ctx, old.ID, overlap)
 		return err
 	})
+	again := func(ctx context.Context, s *bucket.Store) error {
+		_, err := s.RotateKey(ctx, old.ID, overlap)
+		return err
+	}
+	if err := w.on(2, again); !errors.Is(err, bucket.ErrRotating) {
+		t.Errorf("another rotation during the overlap: %v", err)
+	}
 	w.run(time.Second)
 	for i := range 3 {
 		if got, err := w.secrets(i, k.ID); err != nil || !slices.Equal(got, []string{k.Secret, old.Secret}) {
@@ -67,6 +74,29 @@ func TestRotation(t *testing.T) {
 		if got, err := w.secrets(i, k.ID); err != nil || !slices.Equal(got, []string{k.Secret}) {
 			t.Errorf("node %d, after the overlap: %q, %v", i, got, err)
 		}
+	}
+	w.must(2, again)
+}
+
+// TestQuotaUndoesNoRevocation: a quota is set while another node rotates the key. The old secret stays ended.
+func TestQuotaUndoesNoRevocation(t *testing.T) {
+	w := newTown(t, 16)
+	old := w.key(0, 0)
+	w.run(time.Second)
+	m := w.Machines[0]
+	m.Env.Go("rotate", func() {
+		if _, err := m.Node.Buckets().RotateKey(m.Env.Background(), old.ID, 0); err != nil {
+			t.Error(err)
+		}
+	})
+	w.run(5 * time.Millisecond)
+	w.must(1, func(ctx context.Context, s *bucket.Store) error {
+		_, err := s.SetKeyQuota(ctx, old.ID, 7)
+		return err
+	})
+	w.run(time.Second)
+	if got, err := w.secrets(2, old.ID); err != nil || slices.Contains(got, old.Secret) {
+		t.Errorf("the old secret is valid again: %v", err)
 	}
 }
 

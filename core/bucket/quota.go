@@ -32,15 +32,16 @@ func (s *Store) SetQuota(ctx context.Context, b Bucket, change func(*Quota)) (Qu
 		Quota: crdt.LWW[Quota]{Stamp: stamp, Value: q}})
 }
 
-// SetKeyQuota replaces the quota of an access key, for all buckets that it owns together; 0 removes it. Of
-// two concurrent changes of a key one wins.
+// SetKeyQuota replaces the quota of an access key, for all buckets that it owns together; 0 removes it. It
+// takes the lowest stamp that it can, and so loses against a concurrent rotation or deletion: it must not
+// bring back a secret.
 //
 // Errors: ErrInvalidQuota, ErrNoSuchKey, *quorum.Error.
 func (s *Store) SetKeyQuota(ctx context.Context, id KeyID, bytes int64) (Key, error) {
 	if err := (Quota{Bytes: bytes}).check(); err != nil {
 		return Key{}, err
 	}
-	row, stamp, err := readForChange(ctx, s, s.rows.keys, "key", string(id))
+	row, err := readQuorum(ctx, s, s.rows.keys, "key", string(id))
 	if err != nil {
 		return Key{}, err
 	}
@@ -49,7 +50,7 @@ func (s *Store) SetKeyQuota(ctx context.Context, id KeyID, bytes int64) (Key, er
 		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
 	}
 	k.QuotaBytes = bytes
-	return s.writeKey(ctx, k, stamp)
+	return s.writeKey(ctx, k, row.stamp()+1)
 }
 
 // QuotaOf returns the quota of an access key, and if it has one, the buckets that the key owns. They are

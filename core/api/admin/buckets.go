@@ -259,9 +259,12 @@ func (h *Handler) importKey(r request, in NewKey) (Key, error) {
 	if err != nil && refusal(err).Code != "no_such_key" {
 		return Key{}, err
 	}
-	k, err := h.Buckets.PutKey(r.ctx, bucket.Key{ID: bucket.KeyID(in.ID), Secret: in.Secret, Name: in.Name,
-		CreateBuckets: in.CreateBuckets, Expires: expires, QuotaBytes: old.QuotaBytes})
-	if err != nil {
+	k := old // an import that is repeated keeps the end, the former secret and the quota
+	k.ID, k.Secret, k.Name, k.CreateBuckets = bucket.KeyID(in.ID), in.Secret, in.Name, in.CreateBuckets
+	if !expires.IsZero() {
+		k.Expires = expires
+	}
+	if k, err = h.Buckets.PutKey(r.ctx, k); err != nil {
 		return Key{}, err
 	}
 	return h.keyOf(k), nil

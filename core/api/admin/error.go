@@ -62,6 +62,8 @@ var kinds = []struct {
 	{cors.ErrInvalid, http.StatusBadRequest, "invalid_cors_rules", ""},
 	{table.ErrBadConsistency, http.StatusBadRequest, "bad_consistency", ""},
 	{bucket.ErrInvalidKey, http.StatusBadRequest, "invalid_key", ""},
+	{bucket.ErrRotating, http.StatusConflict, "key_rotating",
+		"granary key info --show-secret shows the new secret; --overlap 0s ends both at once"},
 	{bucket.ErrInvalidQuota, http.StatusBadRequest, "invalid_quota", ""},
 	{bucket.ErrInvalidNotification, http.StatusBadRequest, "invalid_notification", ""},
 	{bucket.ErrInvalidCopy, http.StatusBadRequest, "invalid_copy", ""},
@@ -70,6 +72,7 @@ var kinds = []struct {
 		"bring back more nodes: see granary status"},
 	{membership.ErrManyRemovals, http.StatusTooManyRequests, "too_many_removals", ""},
 	{membership.ErrNoVoter, http.StatusConflict, "no_voter", ""},
+	{membership.ErrSkew, http.StatusConflict, "clocks_differ", ""},
 	{membership.ErrHasData, http.StatusConflict, "has_data",
 		"granary layout remove gives it no part in the next layout; if it was stolen, granary node remove " +
 			"--now"},

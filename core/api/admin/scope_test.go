@@ -191,6 +191,14 @@ func TestKeysEnd(t *testing.T) {
 	if k.Secret != "rotated secret" || !k.FormerSecretUntil.Equal(epoch.Add(time.Minute)) {
 		t.Errorf("rotated %+v", k)
 	}
+	var imported Key
+	for _, end := range []string{`,"valid_seconds":60`, ""} {
+		imported = Key{}
+		w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"`+end+"}", &imported)
+	}
+	if !imported.Expires.Equal(epoch.Add(time.Minute)) {
+		t.Errorf("imported again: %+v", imported)
+	}
 	w.buckets.err = bucket.ErrKeyEnded
 	if k, err := w.api.findKey(t.Context(), "GKA"); err != nil || k.ID != "GKA" {
 		t.Errorf("a key that has expired: %v, %v", k, err)
