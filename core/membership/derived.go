@@ -52,10 +52,13 @@ func (d document) encrypted() bool {
 	if d.Migrating() {
 		nodes = append(nodes, d.Before.StorageNodes()...)
 	}
-	return !slices.ContainsFunc(nodes, func(id rt.NodeID) bool {
-		m, _ := d.Members.Get(id)
-		return !m.Info.Value.Encrypted
-	})
+	return !slices.ContainsFunc(nodes, d.plain)
+}
+
+// plain reports whether a node stores data without encryption.
+func (d document) plain(id rt.NodeID) bool {
+	m, _ := d.Members.Get(id)
+	return !m.Info.Value.Encrypted
 }
 
 // Encrypted reports whether every node that stores data of a live layout encrypts what it stores.

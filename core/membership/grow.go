@@ -18,7 +18,7 @@ type Growth struct {
 }
 
 // growth returns nil if the layout has several storage nodes, or an operator has staged another number of
-// replicas.
+// replicas. It is also the operator who decides whether encrypted data goes to a node that does not encrypt.
 func (d document) growth() *Growth {
 	if d.Layout == nil || d.Layout.Params.Replicas > 1 || len(d.Layout.StorageNodes()) > 1 {
 		return nil
@@ -28,6 +28,9 @@ func (d document) growth() *Growth {
 		return nil
 	}
 	roles = slices.DeleteFunc(roles, func(r layout.Role) bool { return !r.Stores() })
+	if d.encrypted() && slices.ContainsFunc(roles, func(r layout.Role) bool { return d.plain(r.Node) }) {
+		return nil
+	}
 	return &Growth{Missing: max(0, grownReplicas-len(roles))}
 }
 

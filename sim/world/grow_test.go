@@ -118,6 +118,37 @@ func TestOneNodeGrows(t *testing.T) {
 	}
 }
 
+// Encrypted data goes to nodes that do not encrypt only when an operator confirms it.
+func TestNoGrowthOutOfEncryption(t *testing.T) {
+	w := unformed(t, 1, 3, membership.Program{})
+	first, params := w.Machines[0], layout.DefaultParams()
+	first.Encrypted, params.Replicas = true, 1
+	w.Crash(first)
+	w.Start(first)
+	w.mustRun(t, time.Second)
+	w.within(t, func(ctx context.Context) error {
+		return w.Operate(ctx, first, func(ctx context.Context, c *membership.Cluster) error {
+			return c.Found(ctx, params, w.role(first))
+		})
+	})
+	for _, m := range w.Machines[1:] {
+		w.mustRun(t, 5*time.Second)
+		w.within(t, func(ctx context.Context) error { return w.join(ctx, m, first, w.role(m)) })
+	}
+	if w.mustRun(t, time.Minute); !first.Node.Cluster().Encrypted() || !warns(t, w, 0, "--replicas 3, then") {
+		t.Errorf("the data has moved, or the status does not say what to do: %s", w.Progress())
+	}
+	operator(t, w, 0, "POST", "/v1/layout/params", `{"replicas":3}`, nil)
+	for _, c := range []struct {
+		body   string
+		status int
+	}{{"{}", 409}, {`{"confirm":["encryption_ends"]}`, 200}} {
+		if status, text := operator(t, w, 0, "POST", "/v1/layout/apply", c.body, nil); status != c.status {
+			t.Errorf("apply %s: %d %s", c.body, status, text)
+		}
+	}
+}
+
 func TestNoGrowthWithoutRoom(t *testing.T) {
 	w, m := grown(t, 1, padding)
 	if w.mustRun(t, time.Minute); !warns(t, w, 0, "if they have room") {

@@ -71,12 +71,14 @@ type Machine struct {
 	Node *node.Node // nil while the machine is down
 	// Program is what the machine runs from its next start on.
 	Program membership.Program
-	boots   int
-	wall    time.Duration
-	sync    error  // if not nil, the error of the next sync of the store
-	dark    bool   // the power is cut
-	again   bool   // the node has ended by itself, and its supervisor will restart it
-	halt    func() // ends the node, if it is stopping
+	// Encrypted is what it tells others of its disks from its next start on.
+	Encrypted bool
+	boots     int
+	wall      time.Duration
+	sync      error  // if not nil, the error of the next sync of the store
+	dark      bool   // the power is cut
+	again     bool   // the node has ended by itself, and its supervisor will restart it
+	halt      func() // ends the node, if it is stopping
 }
 
 // Region is the region of the S3 endpoints of every world.
@@ -175,7 +177,7 @@ func (w *World) open(m *Machine, env *sched.Env) (*node.Node, error) {
 	}
 	return node.Open(env.Background(), node.Config{Env: env, Transport: transport, KV: store, Disk: d,
 		Spool:    m.Disk.Spool,
-		Identity: m.seed, Program: m.Program,
+		Identity: m.seed, Program: m.Program, Encrypted: m.Encrypted,
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg,
 		GC: w.opts.GC, RemoveDelay: w.opts.GC.Every, Outbound: w.Outside.Client(env),
 		RolledBack: func(error) { w.again(m, env) }, Restart: func() { w.again(m, env) }})

@@ -56,6 +56,9 @@ func inputOf(self rt.NodeID, c membership.Status) plan.Input {
 		if !n.Connected && !n.Removed {
 			in.Down = append(in.Down, n.ID)
 		}
+		if n.Member.Encrypted {
+			in.Encrypted = append(in.Encrypted, n.ID)
+		}
 		in.Bandwidth[n.ID] = n.Bandwidth
 		fastest = max(fastest, n.Bandwidth)
 	}

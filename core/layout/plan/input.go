@@ -30,6 +30,8 @@ type Input struct {
 	ZoneBandwidth map[layout.ZoneName]uint64
 	// Down has the nodes that do not answer now, so that no data can be copied from them.
 	Down []rt.NodeID
+	// Encrypted has the nodes that encrypt what they store.
+	Encrypted []rt.NodeID
 	// TransfersMax is how many replicas a node sends and receives in one transfer round. Zero is
 	// DefaultTransfersMax.
 	TransfersMax int

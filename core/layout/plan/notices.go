@@ -90,6 +90,7 @@ func (m *maker) warn() {
 	lessSafe := m.survives()
 	if m.in.Previous != nil {
 		m.warnFalls(lessSafe)
+		m.warnPlain()
 	}
 	m.warnIdle()
 	m.warnSizes()
@@ -117,6 +118,17 @@ func (m *maker) warnFalls(lessSafe bool) {
 	if before := m.in.Previous.Params.Replicas; s.Replicas < before {
 		m.ask(ReplicasFall, "", "each partition will have %s, now it has %d", plural(s.Replicas, "replica"),
 			before)
+	}
+}
+
+// warnPlain finds data that leaves a cluster's encryption. Clients may have been promised it.
+func (m *maker) warnPlain() {
+	plain := func(id rt.NodeID) bool { return !slices.Contains(m.in.Encrypted, id) }
+	before, after := m.in.Previous.StorageNodes(), m.Next.StorageNodes()
+	if i := slices.IndexFunc(after, plain); i >= 0 && !slices.ContainsFunc(before, plain) {
+		m.ask(EncryptionEnds, "give every storage node a key first", "all data is encrypted now, but node "+
+			"%s will store it without encryption, and clients that ask for encryption will be refused",
+			m.in.name(after[i]))
 	}
 }
 

@@ -86,6 +86,8 @@ const (
 	SpreadFalls Code = "spread_falls"
 	// ReplicasFall means that partitions have fewer replicas than now. To be confirmed.
 	ReplicasFall Code = "replicas_fall"
+	// EncryptionEnds means that all data is encrypted at rest now, and some will not be. To be confirmed.
+	EncryptionEnds Code = "encryption_ends"
 	// IdleNode means that a node is added and gets no partition. To be confirmed.
 	IdleNode Code = "idle_node"
 	// IdleCapacity means that added capacity makes nothing usable.
