@@ -129,8 +129,7 @@ func (l *local) write(writes []wireWrite, done []written) ([]mergePart, error) {
 	}
 	// Each write moves the clock by a millisecond. At the horizon the other replicas would refuse all.
 	if l.now > timeOf(l.clock.Horizon().Add(-hlc.StoredMax/2)) {
-		return nil, fmt.Errorf("%w: over 1,000 writes a second have put the clock of K2V many days ahead",
-			rpc.ErrOverloaded)
+		return nil, errAhead
 	}
 	l.items[0].tx.Records().Put(keyClock, binary.BigEndian.AppendUint64(nil, l.now))
 	return l.store()

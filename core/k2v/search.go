@@ -145,6 +145,7 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 //
 // Errors: those of ReadBatch and InsertBatch. Some deletions may have happened then.
 func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []Search) ([]int, error) {
+	ctx = context.WithValue(ctx, holdKey{}, nil) // what it finds is no answer, and must not end it halfway
 	deleted := make([]int, len(searches))
 	wrote := false
 	index := make([]int, len(searches))

@@ -61,6 +61,10 @@ var methodStore = rpc.NewMethod[storeRequest, storeResponse]("k2v.store", rpc.Me
 // errNoReplica is the answer of a node that does not store the partition.
 var errNoReplica = rpc.RegisterError("k2v.no_replica", errors.New("not a replica of the partition"))
 
+// errAhead is the answer of a node whose next write would be too far ahead for the other replicas.
+var errAhead = rpc.RegisterError("k2v.ahead", errors.New(
+	"the clock of K2V is many days ahead: over 1,000 writes a second have put it there, or the item's times"))
+
 // chunkMax bounds the writes and rows of one message, in bytes. A single longer one is still sent.
 const chunkMax = 3 << 20
 
@@ -253,7 +257,7 @@ func otherLayout(err error) bool {
 // these kinds only then.
 func nothingWritten(err error) bool {
 	return errors.Is(err, rpc.ErrUnsent) || permanent(err) || otherLayout(err) ||
-		errors.Is(err, migration.ErrSyncing) || errors.Is(err, table.ErrFull)
+		errors.Is(err, migration.ErrSyncing) || errors.Is(err, table.ErrFull) || errors.Is(err, errAhead)
 }
 
 func (r *storeRequest) subject() string {

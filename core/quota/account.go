@@ -37,6 +37,7 @@ type account struct {
 	failures int
 	// open is what requests in progress add. ended is what others added that ended after at.
 	open, ended Size
+	replaced    Size // the part of open that goes when those requests end
 }
 
 // answer is the usage, and for an access key its quota.

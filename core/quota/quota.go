@@ -3,10 +3,12 @@ package quota
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"granary/core/bucket"
 	"granary/core/object"
+	"granary/core/rpc"
 	"granary/core/rt"
 )
 
@@ -105,12 +107,13 @@ type Write struct {
 // Admit refuses a write that a quota of the bucket, or of its owner, does not allow. Else the write counts
 // until the caller calls done, and then until the replicas are asked again.
 //
-// Errors: *Exceeded; *quorum.Error if the usage is not known.
+// Errors: *Exceeded; rpc.ErrOverloaded if it fits once other writes have ended; *quorum.Error if the usage is
+// not known.
 // Cost: nothing without a quota. With one, a round trip every ten seconds, and another one or two before a
 // refusal.
 func (k *Keeper) Admit(ctx context.Context, w Write) (done func(), err error) {
 	done, err = k.admit(ctx, &w, w.Size, keepFor)
-	if !errors.Is(err, ErrExceeded) {
+	if !errors.Is(err, ErrExceeded) && !errors.Is(err, errReplacing) {
 		return done, err
 	}
 	growth := w.Size
@@ -133,6 +136,10 @@ func freed(b *bucket.Bucket, was object.Info) int64 {
 	}
 	return was.Size
 }
+
+// errReplacing is a refusal that clients answer by trying again.
+var errReplacing = fmt.Errorf("%w: the quota has room once other writes have replaced their objects",
+	rpc.ErrOverloaded)
 
 // admit is Admit by answers of at most some age. It checks the growth, and counts the whole write: nothing
 // is replaced before it ends.
@@ -162,6 +169,9 @@ func (k *Keeper) admit(ctx context.Context, w *Write, growth Size, age time.Dura
 			quota, whose = a.quota, "access key "+string(b.Owner)+", for all buckets that it owns,"
 		}
 		if err := check(quota, whose, a.used(), growth); err != nil {
+			if check(quota, whose, a.used().minus(a.replaced), growth) == nil {
+				err = errReplacing
+			}
 			return nil, err
 		}
 	}
@@ -176,13 +186,14 @@ func (k *Keeper) admit(ctx context.Context, w *Write, growth Size, age time.Dura
 // by its growth. The caller holds the lock.
 func (k *Keeper) count(in []*account, size, growth Size) (done func()) {
 	for _, a := range in {
-		a.open = a.open.plus(size)
+		a.open, a.replaced = a.open.plus(size), a.replaced.plus(size.minus(growth))
 	}
 	return func() {
 		k.lock.Lock()
 		defer k.lock.Unlock()
 		for _, a := range in {
 			a.open, a.ended = a.open.minus(size), a.ended.plus(growth)
+			a.replaced = a.replaced.minus(size.minus(growth))
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"granary/core/bucket"
 	"granary/core/object"
+	"granary/core/rpc"
 	"granary/core/rt"
 	"granary/sim/sched"
 )
@@ -124,6 +125,21 @@ func TestReplacementFreesNothingEarly(t *testing.T) {
 		wants(t, "a replacement that does not end", err, "")
 		wants(t, "another object", a.put(b, "b", 99),
 			"the quota of bucket photos is 100 bytes: 101 are in use, and this would add 99")
+	})
+}
+
+// TestParallelReplacements: a write that fits once another replacement has ended is told to try again.
+func TestParallelReplacements(t *testing.T) {
+	visit(t, func(env *sched.Env, _ *town, a, _ client) {
+		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Bytes: 100}}
+		wants(t, "first", errors.Join(a.put(b, "a", 45), a.put(b, "b", 45)), "")
+		pass(env, keepFor)
+		done, err := a.Admit(context.Background(), Write{Bucket: b, Replaces: "a", Size: Size{1, 46}})
+		if wants(t, "a replacement", err, ""); !errors.Is(a.put(b, "b", 46), rpc.ErrOverloaded) {
+			t.Error("another one meanwhile is not told to try again")
+		}
+		done()
+		wants(t, "another one afterwards", a.put(b, "b", 46), "")
 	})
 }
 

@@ -108,16 +108,16 @@ func New(o Options) (*Certificates, error) {
 // ordering is the event before each order of a certificate. An error prevents the order.
 const ordering = "cert_obtaining"
 
-// limitOrders refuses the order of a name that was ordered too often.
+// limitOrders refuses the order of a name that was ordered too often. certmagic then backs off. With
+// ErrNoRetry, each handshake would take the cluster's lock of the name again.
 func (c *Certificates) limitOrders(_ context.Context, event string, data map[string]any) error {
 	if event != ordering {
 		return nil
 	}
 	name := fmt.Sprint(data["identifier"])
 	if wait, ok := c.orders.Reserve(name, int(orderCost.Seconds()), 0); !ok {
-		err := fmt.Errorf("%s was ordered too often: see whether the name leads to this cluster; the next "+
+		return fmt.Errorf("%s was ordered too often: see whether the name leads to this cluster; the next "+
 			"order is possible in %v, or after a restart", name, wait.Round(time.Second))
-		return certmagic.ErrNoRetry{Err: err}
 	}
 	return nil
 }

@@ -81,7 +81,8 @@ func TestOrdersAreLimited(t *testing.T) {
 		return c.config.OnEvent(t.Context(), ordering, map[string]any{"identifier": name})
 	}
 	for i := range ordersMax + 1 {
-		if err := order("a.example"); errors.As(err, new(certmagic.ErrNoRetry)) != (i == ordersMax) {
+		if err := order("a.example"); (err != nil) != (i == ordersMax) ||
+			errors.As(err, new(certmagic.ErrNoRetry)) {
 			t.Errorf("order %d: %v", i+1, err)
 		}
 	}

@@ -2,13 +2,18 @@ package inbound
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
+	"log"
 	"net"
 	"net/http"
+	"runtime/debug"
 	"sync/atomic"
 	"time"
+
+	"granary/core/rt"
 )
 
 // FieldsMax bounds the header fields of a request. net/http bounds only their bytes, and a short field takes
@@ -28,7 +33,8 @@ func Serve(s *http.Server, l net.Listener) error {
 			hook(c, state)
 		}
 	}
-	h := &httpListener{Listener: l, timeout: s.ReadHeaderTimeout, ready: make(chan accepted)}
+	h := &httpListener{Listener: l, timeout: s.ReadHeaderTimeout, ready: make(chan accepted),
+		log: cmp.Or(s.ErrorLog, log.Default())}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	go h.run()
 	return s.Serve(h)
@@ -50,6 +56,7 @@ func track(c net.Conn, state http.ConnState) {
 type httpListener struct {
 	net.Listener
 	timeout time.Duration
+	log     *log.Logger
 	ready   chan accepted
 	ctx     context.Context
 	stop    context.CancelFunc
@@ -64,13 +71,27 @@ func (l *httpListener) run() {
 	for l.ctx.Err() == nil {
 		c, err := l.Listener.Accept()
 		if secure, ok := c.(*tls.Conn); ok {
-			go func() { l.pass(l.handshake(secure), nil) }()
+			go l.secure(secure)
 		} else if err != nil {
 			l.pass(nil, err)
 		} else {
 			l.pass(&plainConn{Conn: c}, nil)
 		}
 	}
+}
+
+// secure passes a connection on after its handshake. A panic ends only that connection, as in net/http.
+func (l *httpListener) secure(c *tls.Conn) {
+	defer func() {
+		v := recover()
+		if _, broken := v.(rt.Broken); broken {
+			panic(v)
+		} else if v != nil {
+			l.log.Printf("panic in the handshake with %v: %v\n%s", c.RemoteAddr(), v, debug.Stack())
+			c.NetConn().Close()
+		}
+	}()
+	l.pass(l.handshake(c), nil)
 }
 
 // handshake returns the connection for net/http. That needs the *tls.Conn itself to speak HTTP/2, and to

@@ -23,6 +23,7 @@ import (
 	items "granary/core/k2v"
 	"granary/core/layout"
 	"granary/core/node"
+	"granary/core/quorum"
 	"granary/core/rt"
 	"granary/core/table"
 	"granary/netsim"
@@ -500,13 +501,15 @@ func TestK2VClockFarAhead(t *testing.T) {
 				return err
 			})
 		})
-		if last := i == 2; (wrote != nil) != last || last && !strings.Contains(wrote.Error(), "days ahead") {
+		if last := i == 2; (wrote != nil) != last || errors.Is(wrote, quorum.ErrUnknown) ||
+			last && !strings.Contains(wrote.Error(), "days ahead") {
 			t.Errorf("%d of 3 replicas are ahead: %v", i+1, wrote)
 		}
 	}
 }
 
-// TestK2VSearchHoldsMemory: a search tells how many bytes it has found, and ends if they are too many.
+// TestK2VSearchHoldsMemory: a search tells how many bytes it has found, and ends if they are too many. A
+// deletion does not.
 func TestK2VSearchHoldsMemory(t *testing.T) {
 	w, _ := spareWorld(t, 1)
 	b := w.bucketOf(t, "photos")
@@ -517,7 +520,8 @@ func TestK2VSearchHoldsMemory(t *testing.T) {
 			err := insertPlain(ctx, n, b.ID)
 			ctx = items.WithHold(ctx, func(bytes int) error { held = bytes; return intake.ErrFull })
 			_, searched = n.Items().ReadBatch(ctx, b.ID, []items.Search{{PK: "pk"}})
-			return err
+			_, deleted := n.Items().DeleteBatch(ctx, b.ID, []items.Search{{PK: "pk"}})
+			return errors.Join(err, deleted)
 		})
 	})
 	if !errors.Is(searched, intake.ErrFull) || held < len("content") {

@@ -169,17 +169,21 @@ func (c *call) allow(b *bucket.Bucket, action policy.Action, key object.Key) err
 // need is an action that a request needs beside that of its operation, such as that for tags in a header.
 type need struct {
 	action policy.Action
+	fields http.Header
 	tags   *judgedTags
 	next   *need
 }
 
 // require checks a further action on the request's object, now and while the request runs.
-func (c *call) require(action policy.Action) error {
+func (c *call) require(action policy.Action) error { return c.requireWith(action, c.fields) }
+
+// requireWith is require for a request with other headers.
+func (c *call) requireWith(action policy.Action, fields http.Header) error {
 	tags := c.tags(&c.bucket, c.key, "")
-	if err := c.judge(&c.bucket, action, c.key, c.fields, tags); err != nil {
+	if err := c.judge(&c.bucket, action, c.key, fields, tags); err != nil {
 		return err
 	}
-	c.needs.Store(&need{action, tags, c.needs.Load()})
+	c.needs.Store(&need{action, fields, tags, c.needs.Load()})
 	return nil
 }
 
@@ -187,7 +191,7 @@ func (c *call) require(action policy.Action) error {
 // calls it.
 func (c *call) stillAllowed(b *bucket.Bucket) bool {
 	for n := c.needs.Load(); n != nil; n = n.next {
-		if c.judge(b, n.action, c.key, c.fields, n.tags.known()) != nil {
+		if c.judge(b, n.action, c.key, n.fields, n.tags.known()) != nil {
 			return false
 		}
 	}

@@ -113,8 +113,7 @@ func (c *call) copiedTags(from *bucket.Bucket, version string, source *object.In
 		&judgedTags{done: true, set: tagsOf(source)}); err != nil {
 		return "", err
 	}
-	return tags, c.judge(&c.bucket, "s3:PutObjectTagging", c.key, c.tagged(tags),
-		c.tags(&c.bucket, c.key, ""))
+	return tags, c.requireWith("s3:PutObjectTagging", c.tagged(tags))
 }
 
 // tagged returns the headers of the request as if they gave the object these tags.
