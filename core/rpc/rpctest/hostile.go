@@ -5,6 +5,9 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"slices"
+	"testing"
+	"time"
 
 	"granary/core/rpc"
 	"granary/core/rt"
@@ -31,7 +34,13 @@ func request(method string, size uint32, part []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(b, size), part...)
 }
 
-func hostile(e *env) {
+// breach is what a peer sends on a connection that must be cut.
+type breach struct {
+	name   string
+	frames [][]byte
+}
+
+func breaches() []breach {
 	ok := hello(1, 1, 1<<20)
 	call := func(flags byte, size uint32, part []byte) []byte {
 		return frame(2, flags, 1, request("rpctest.bulk", size, part))
@@ -43,10 +52,7 @@ func hostile(e *env) {
 	for range 20 {
 		flood = append(flood, frame(4, 0, 1, big)...)
 	}
-	cases := []struct {
-		name   string
-		frames [][]byte
-	}{
+	return []breach{
 		{"not a hello", [][]byte{[]byte("GET / HTTP/1.1\r\nHost: granary\r\n\r\n")}},
 		{"a later protocol only", [][]byte{hello(7, 9, 1<<20)}},
 		{"versions upside down", [][]byte{hello(2, 1, 1<<20)}},
@@ -69,25 +75,71 @@ func hostile(e *env) {
 		{"a request without method", [][]byte{ok, frame(2, 1, 1, make([]byte, 40))}},
 		{"a fault too long", [][]byte{ok, open, frame(6, 0, 1, append([]byte{200}, big[:300]...))}},
 	}
+}
+
+func hostile(e *env) {
+	e.survive(func() {
+		for _, tt := range breaches() {
+			if err := e.attack(tt.frames); err != nil {
+				e.Errorf("%s: %v", tt.name, err)
+			}
+		}
+	})
+}
+
+// Samples returns what peers may send on a connection, for Receive: short breaches, and two whole calls.
+func Samples() (all [][]byte) {
+	for _, b := range breaches() {
+		if whole := slices.Concat(b.frames...); len(whole) < 1000 {
+			all = append(all, whole)
+		}
+	}
+	return append(all, slices.Concat(hello(1, 1, 1<<20),
+		frame(2, 0, 1, request("rpctest.echo", 1, nil)), frame(4, 1, 1, []byte{0xa0}),
+		frame(2, 2, 2, request("rpctest.bulk", 1, []byte{0xa0})), frame(4, 0, 2, []byte("body")),
+		frame(5, 0, 2, []byte{0, 0, 0, 1}), frame(6, 0, 2, []byte{1, 'x'})))
+}
+
+// Receive sends an endpoint any bytes on a connection. It must serve calls afterwards, and leave nothing
+// over. It waits for time, and so is for the simulator.
+func Receive(t *testing.T, w World, sent []byte) {
+	e := &env{T: t, w: w}
+	w.Run(func() {
+		e.survive(func() {
+			c, err := e.dial()
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			defer c.Close()
+			_, _ = c.Write(sent) // it may be cut
+			_ = e.rt().Sleep(e.ctx(), time.Second)
+		})
+	})
+}
+
+// survive checks that the second node serves a call after what f has sent it.
+func (e *env) survive(f func()) {
 	p := e.pair(func(p *pair) {
 		rpc.Handle(p.b, methodEcho, echo)
 		rpc.HandleBody(p.b, methodBulk, e.waits)
 	}, nil)
-	for _, tt := range cases {
-		if err := e.attack(tt.frames); err != nil {
-			e.Errorf("%s: %v", tt.name, err)
-		}
-	}
+	f()
 	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &text{}); err != nil {
 		e.Errorf("an honest call after all that: %v", err)
 	}
 	e.close(p)
 }
 
+// dial connects to the second node, beside the first one's endpoint.
+func (e *env) dial() (rpc.Conn, error) {
+	a, b := e.w.Nodes[0].Transport, e.w.Nodes[1].Transport
+	return a.Dial(e.ctx(), rpc.Target{Addr: b.Addr(), Peer: b.Self(), Class: rpc.Bulk})
+}
+
 // attack sends the frames on a connection of its own and waits until it is cut.
 func (e *env) attack(frames [][]byte) error {
-	a, b := e.w.Nodes[0].Transport, e.w.Nodes[1].Transport
-	c, err := a.Dial(e.ctx(), rpc.Target{Addr: b.Addr(), Peer: b.Self(), Class: rpc.Bulk})
+	c, err := e.dial()
 	if err != nil {
 		return err
 	}

@@ -65,6 +65,7 @@ var tests = []struct {
 	{"call: to the node itself", callSelf, false},
 	{"call: clocks and layouts meet", callEnvelope, false},
 	{"call: too much is refused", callOverload, false},
+	{"call: one peer leaves memory to others", callShare, false},
 	{"call: the deadline arrives", callDeadline, false},
 	{"call: giving up arrives", callCancel, false},
 	{"body: large, both ways", bodyLarge, false},

@@ -71,6 +71,20 @@ func TestStorm(t *testing.T) {
 	}
 }
 
+// FuzzConnection: no sequence of frames breaks an endpoint, or leaves memory reserved.
+//
+//fuzz:others
+func FuzzConnection(f *testing.F) {
+	for _, sample := range rpctest.Samples() {
+		f.Add(sample)
+	}
+	f.Fuzz(func(t *testing.T, sent []byte) {
+		s := sched.New(options(1))
+		defer s.Stop()
+		rpctest.Receive(t, world(t, s), sent)
+	})
+}
+
 // The same seed is the same run.
 func TestSameSeedSameHash(t *testing.T) {
 	var hash [2]uint64
