@@ -15,10 +15,12 @@ const grownReplicas = 3
 // Growth is the state of a store with one storage node, which makes three copies once three have joined.
 type Growth struct {
 	Missing int // storage nodes
+	// Plain says that the data is encrypted, and a new node does not encrypt. Then an operator decides.
+	Plain bool
 }
 
 // growth returns nil if the layout has several storage nodes, or an operator has staged another number of
-// replicas. It is also the operator who decides whether encrypted data goes to a node that does not encrypt.
+// replicas.
 func (d document) growth() *Growth {
 	if d.Layout == nil || d.Layout.Params.Replicas > 1 || len(d.Layout.StorageNodes()) > 1 {
 		return nil
@@ -28,16 +30,15 @@ func (d document) growth() *Growth {
 		return nil
 	}
 	roles = slices.DeleteFunc(roles, func(r layout.Role) bool { return !r.Stores() })
-	if d.encrypted() && slices.ContainsFunc(roles, func(r layout.Role) bool { return d.plain(r.Node) }) {
-		return nil
-	}
-	return &Growth{Missing: max(0, grownReplicas-len(roles))}
+	plain := d.encrypted() && slices.ContainsFunc(roles, func(r layout.Role) bool { return d.plain(r.Node) })
+	return &Growth{Missing: max(0, grownReplicas-len(roles)), Plain: plain}
 }
 
 // growInTurn lets the only storage node apply the layout with three replicas, when it reaches all nodes.
 func (c *Cluster) growInTurn(doc document) {
 	g, now := doc.growth(), c.env.Now()
-	if g == nil || g.Missing > 0 || doc.Migrating() || !doc.Layout.Stores(c.env.Self()) || now < c.repairAt {
+	if g == nil || g.Missing > 0 || g.Plain || doc.Migrating() || !doc.Layout.Stores(c.env.Self()) ||
+		now < c.repairAt {
 		return
 	}
 	roles, params := doc.staged().Wanted(doc.Layout)

@@ -45,6 +45,9 @@ func grows(s admin.Status) bool {
 
 // growth says what comes next in such a store.
 func growth(c *admin.Cloud) string {
+	if c.KeyMissing {
+		return "The data keeps one copy: it is encrypted, and a new node has no key. Next: granary status"
+	}
 	if *c.NodesMissing > 0 {
 		return "The data has one copy until a third node joins. Next: granary join on it, with an " +
 			"unused token, or one of granary node invite"

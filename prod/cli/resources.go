@@ -364,6 +364,7 @@ type keyImportCmd struct {
 	ID            string `arg:"" help:"The key's id. Its secret is read from standard input."`
 	Name          string `placeholder:"NAME" help:"Display name."`
 	CreateBuckets bool   `help:"Let the key create buckets."`
+	Expires       span   `placeholder:"TIME" help:"End the key after this time; default: keep its end."`
 }
 
 // Run imports an access key.
@@ -373,7 +374,8 @@ func (c keyImportCmd) Run(a *app) error {
 		return err
 	}
 	var k admin.Key
-	in := admin.NewKey{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets}
+	in := admin.NewKey{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
+		ValidSeconds: c.Expires.seconds()}
 	if err := a.ask("POST", "/v1/keys/import", in, &k); err != nil {
 		return err
 	}

@@ -135,7 +135,7 @@ func TestNoGrowthOutOfEncryption(t *testing.T) {
 		w.mustRun(t, 5*time.Second)
 		w.within(t, func(ctx context.Context) error { return w.join(ctx, m, first, w.role(m)) })
 	}
-	if w.mustRun(t, time.Minute); !first.Node.Cluster().Encrypted() || !warns(t, w, 0, "--replicas 3, then") {
+	if w.mustRun(t, time.Minute); !first.Node.Cluster().Encrypted() || !warns(t, w, 0, "has no key") {
 		t.Errorf("the data has moved, or the status does not say what to do: %s", w.Progress())
 	}
 	operator(t, w, 0, "POST", "/v1/layout/params", `{"replicas":3}`, nil)

@@ -263,11 +263,14 @@ func (h *Handler) importKey(r request, in NewKey) (Key, error) {
 	k.ID, k.Secret, k.Name, k.CreateBuckets = bucket.KeyID(in.ID), in.Secret, in.Name, in.CreateBuckets
 	if !expires.IsZero() {
 		k.Expires = expires
+	} else if !k.Expires.IsZero() && !h.Env.Wall().Before(k.Expires) {
+		return Key{}, &Error{Status: http.StatusConflict, Code: "key_expired",
+			Message: "key " + in.ID + " is there already, and has expired", Hint: "give it a new end: --expires"}
 	}
-	if k, err = h.Buckets.PutKey(r.ctx, k); err != nil {
-		return Key{}, err
+	if k != old { // a write would undo a concurrent rotation
+		k, err = h.Buckets.PutKey(r.ctx, k)
 	}
-	return h.keyOf(k), nil
+	return h.keyOf(k), err
 }
 
 // keyID returns the id of the access key that a text names: by the id, or by a name that no other key has.

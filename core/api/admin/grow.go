@@ -16,6 +16,9 @@ func oneCopyWarning(c membership.Status) string {
 	case c.Growth == nil:
 		return lost + "once three nodes have joined, granary layout params --replicas 3, then granary " +
 			"layout apply"
+	case c.Growth.Plain:
+		return lost + "it is encrypted, and a new node has no key: give it one, with an empty folder; or " +
+			"once three nodes have joined, granary layout params --replicas 3, then granary layout apply"
 	case c.Growth.Missing > 1:
 		return lost + "once two more nodes have joined, " + invite
 	case c.Growth.Missing == 1:

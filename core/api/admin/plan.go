@@ -288,6 +288,8 @@ func (h *Handler) add(c membership.Status, to *plan.Input, in Simulate) error {
 		id := layout.NamedNode(added.Name)
 		if n, err := h.find(c, added.Name); err == nil { // a member without a role
 			id = n.ID
+		} else {
+			to.Encrypted = append(to.Encrypted, id) // it would get a key
 		}
 		role := layout.Role{Node: id, Zone: layout.ZoneOf(added.Zone), Capacity: added.Capacity}
 		if added.Name == "" {

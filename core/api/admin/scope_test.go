@@ -199,6 +199,13 @@ func TestKeysEnd(t *testing.T) {
 	if !imported.Expires.Equal(epoch.Add(time.Minute)) {
 		t.Errorf("imported again: %+v", imported)
 	}
+	expired := w.buckets.keys["AKIA1"]
+	expired.Expires = epoch
+	w.buckets.keys["AKIA1"] = expired
+	if code, text := w.do(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"}`,
+		nil); code != 409 {
+		t.Errorf("import a key that has expired: %d %s", code, text)
+	}
 	w.buckets.err = bucket.ErrKeyEnded
 	if k, err := w.api.findKey(t.Context(), "GKA"); err != nil || k.ID != "GKA" {
 		t.Errorf("a key that has expired: %v, %v", k, err)

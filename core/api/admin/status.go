@@ -68,7 +68,7 @@ func (h *Handler) status(r request, _ none) (Status, error) {
 			Replicas: c.Params.Replicas, MinZones: c.Params.MinZones, Partitions: c.Params.Partitions}
 		s.Cluster.FeatureLevel = uint32(c.Level)
 		if c.Growth != nil {
-			s.Cluster.NodesMissing = &c.Growth.Missing
+			s.Cluster.NodesMissing, s.Cluster.KeyMissing = &c.Growth.Missing, c.Growth.Plain
 		}
 		if c.Layout != nil { // what is staged does not count yet
 			live := c.Layout.Params

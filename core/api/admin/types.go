@@ -185,6 +185,8 @@ type Cloud struct {
 	FeatureLevel uint32 `json:"feature_level,omitempty"`
 	// NodesMissing is how many nodes must join a store of one node until it makes three copies.
 	NodesMissing *int `json:"nodes_missing,omitempty"`
+	// KeyMissing says that it does not make them, since its data is encrypted and a new node has no key.
+	KeyMissing bool `json:"key_missing,omitempty"`
 }
 
 // LayoutChange is the progress of the migration from one layout to the next.

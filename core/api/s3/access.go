@@ -202,10 +202,12 @@ func (c *call) stillAllowed(b *bucket.Bucket) bool {
 // body asks for is judged by them, since the client chooses when its body ends.
 func (c *call) renewRights() error {
 	if c.bucket.ID == (bucket.BucketID{}) {
-		if _, err := signer.Lookup(c.ctx, c.h.buckets, &c.signer)(c.verified.Key); err != nil {
-			return err
+		k, _, err := c.h.buckets.Secrets(c.ctx, c.signer.ID)
+		gone := errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyEnded)
+		if gone || err == nil && !k.CreateBuckets {
+			return refuse("AccessDenied", "This key may not create buckets any more.")
 		}
-		return c.enterNone()
+		return err
 	}
 	b, err := c.findBucket()
 	if err == nil && b.ID == c.bucket.ID {

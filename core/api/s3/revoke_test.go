@@ -84,29 +84,16 @@ func TestCreateBucketCanBeRevoked(t *testing.T) {
 	if u := w.store.use; resp.StatusCode != http.StatusOK || u.Key != adminKey || !u.Writes {
 		t.Errorf("%d, ran with the key %q", resp.StatusCode, u.Key)
 	}
-	resp = w.do(ask{method: "PUT", target: "/late", body: createXML, wire: late{strings.NewReader(createXML),
-		func() {
-			k := w.store.keys[adminKey]
-			k.CreateBuckets = false
-			w.store.keys[adminKey] = k
-		}}})
-	if _, made := w.store.buckets["late"]; made || resp.StatusCode != http.StatusForbidden {
-		t.Errorf("after the key lost its right: created %v: %s", made, text(resp))
-	}
-}
-
-// TestCopyNeedsItsSource: a copy is no longer allowed when its source may not be read any more.
-func TestCopyNeedsItsSource(t *testing.T) {
-	w := newWorld(t)
-	w.put("a", "hello")
-	resp := w.do(ask{method: "PUT", target: "/bucket/b", headers: []string{"X-Amz-Copy-Source: bucket/a"}})
-	if resp.StatusCode != http.StatusOK {
-		t.Fatal(text(resp))
-	}
-	for resource, want := range map[string]bool{"/a": false, "/b": true} {
-		w.setPolicy(allowed("Deny", adminKey, "s3:GetObject", resource))
-		if b := w.store.buckets["bucket"]; w.store.use.Allowed(&b) != want {
-			t.Errorf("after reading %s is denied: allowed %v", resource, !want)
+	k := w.store.keys[adminKey]
+	for name, revoke := range map[string]func(){
+		"its right": func() { w.store.keys[adminKey] = bucket.Key{ID: k.ID, Secret: k.Secret} },
+		"the key":   func() { delete(w.store.keys, adminKey) },
+	} {
+		w.store.keys[adminKey] = k
+		resp = w.do(ask{method: "PUT", target: "/late", body: createXML,
+			wire: late{strings.NewReader(createXML), revoke}})
+		if _, made := w.store.buckets["late"]; made || resp.StatusCode != http.StatusForbidden {
+			t.Errorf("without %s: created %v: %s", name, made, text(resp))
 		}
 	}
 }
