@@ -265,7 +265,8 @@ func (h *Handler) importKey(r request, in NewKey) (Key, error) {
 		k.Expires = expires
 	} else if !k.Expires.IsZero() && !h.Env.Wall().Before(k.Expires) {
 		return Key{}, &Error{Status: http.StatusConflict, Code: "key_expired",
-			Message: "key " + in.ID + " is there already, and has expired", Hint: "give it a new end: --expires"}
+			Message: "key " + in.ID + " is there already, and has expired",
+			Hint:    "give it a new end: --expires"}
 	}
 	if k != old { // a write would undo a concurrent rotation
 		k, err = h.Buckets.PutKey(r.ctx, k)

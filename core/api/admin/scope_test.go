@@ -199,9 +199,9 @@ func TestKeysEnd(t *testing.T) {
 	if !imported.Expires.Equal(epoch.Add(time.Minute)) {
 		t.Errorf("imported again: %+v", imported)
 	}
-	expired := w.buckets.keys["AKIA1"]
-	expired.Expires = epoch
-	w.buckets.keys["AKIA1"] = expired
+	for i := range w.buckets.keys {
+		w.buckets.keys[i].Expires = epoch
+	}
 	if code, text := w.do(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"}`,
 		nil); code != 409 {
 		t.Errorf("import a key that has expired: %d %s", code, text)

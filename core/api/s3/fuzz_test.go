@@ -289,7 +289,8 @@ var publicSeeds = []struct {
 		"X-Amz-Decoded-Content-Length: 5\nX-Amz-Trailer: x-amz-checksum-crc32\n" +
 		"Content-Encoding: aws-chunked, gzip",
 		"5\r\nhello\r\n0\r\nx-amz-checksum-crc32:NhCmhg==\r\n\r\n"},
-	{200, "PUT", "/bucket/b", "Content-Md5: XUFAKrxLKna5cZ2REBfFkg==\nX-Amz-Storage-Class: STANDARD", "hello"},
+	{200, "PUT", "/bucket/b", "Content-Md5: XUFAKrxLKna5cZ2REBfFkg==\nX-Amz-Storage-Class: STANDARD",
+		"hello"},
 	{403, "PUT", "/bucket/b", headerLockMode + ": GOVERNANCE\n" + headerLockUntil +
 		": 2100-01-01T00:00:00Z\n" + headerLegalHold + ": ON", "hello"},
 	{200, "PUT", "/bucket/b", "X-Amz-Copy-Source: bucket/a\nX-Amz-Metadata-Directive: REPLACE\n" +

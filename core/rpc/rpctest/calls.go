@@ -215,7 +215,9 @@ func callEnvelope(e *env) {
 
 func callOverload(e *env) { overload(e, 0, func(c *rpc.Config) { c.RequestsMax = 3 }) }
 
-func callShare(e *env) { overload(e, 2<<20-10_000, func(c *rpc.Config) { c.InboundMaxBytes = 8 << 20 }) }
+func callShare(e *env) {
+	overload(e, 2<<20-10_000, func(c *rpc.Config) { c.InboundMaxBytes = 8 << 20 })
+}
 
 // overload expects that three requests of a size leave no room for a fourth.
 func overload(e *env, size int, limit func(*rpc.Config)) {
