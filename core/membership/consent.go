@@ -120,7 +120,8 @@ func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consen
 	case here.Stores && !req.Stores:
 		return nil, ErrChanged
 	case here.At.Sub(req.At).Abs() > requestSkew:
-		return nil, ErrSkew
+		return nil, fmt.Errorf("node %s is %v off: %w", c.env.Self().Short(),
+			here.At.Sub(req.At).Round(time.Second), ErrSkew)
 	}
 	ok := c.grant(*req)
 	if ok && req.Stores {
@@ -158,10 +159,11 @@ func (c *Cluster) remind(peer rt.NodeID, ours, theirs document) {
 		r.At = now
 		r.Proof = c.sign(r.message())
 		c.group.Go("cluster remind", func(ctx context.Context) error {
-			c.askAll(ctx, []rt.NodeID{peer}, func(ctx context.Context, id rt.NodeID) error {
-				_, err := methodConsent.Call(ctx, c.endpoint, id, &r)
-				return err // the next gossip tries again
-			})
+			ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
+			defer cancel()
+			if _, err := methodConsent.Call(ctx, c.endpoint, peer, &r); err != nil {
+				c.env.Debug("a peer has not agreed to a removal yet", "peer", peer.Short(), "err", err)
+			}
 			return nil
 		})
 	}

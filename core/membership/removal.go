@@ -109,12 +109,12 @@ func (c *Cluster) remove(ctx context.Context, node rt.NodeID) (unheard []rt.Node
 		return err
 	})
 	if judges := doc.judges(node); !judges.Writes(in(agreed)) {
+		c.env.Warn("members have not agreed to a removal", "node", node.Short(), "err", err)
 		for _, kind := range []error{ErrManyRemovals, ErrNoVoter, ErrSkew} {
 			if errors.Is(err, kind) {
 				return nil, fmt.Errorf("node %s was not removed: %w", node.Short(), kind)
 			}
 		}
-		c.env.Warn("members have not agreed to a removal", "node", node.Short(), "err", err)
 		return nil, fmt.Errorf("node %s was not removed, and nothing changed: %w: %s", node.Short(),
 			ErrNoMajority, quorumGap(judges, in(agreed)))
 	}

@@ -185,15 +185,16 @@ func (k *Keeper) admit(ctx context.Context, w *Write, growth Size, age time.Dura
 // count adds a write to accounts, and returns what is to be called at its end. From then on it counts
 // by its growth. The caller holds the lock.
 func (k *Keeper) count(in []*account, size, growth Size) (done func()) {
+	replaced := size.minus(growth)
 	for _, a := range in {
-		a.open, a.replaced = a.open.plus(size), a.replaced.plus(size.minus(growth))
+		a.open, a.replaced = a.open.plus(size), a.replaced.plus(replaced)
 	}
 	return func() {
 		k.lock.Lock()
 		defer k.lock.Unlock()
 		for _, a := range in {
 			a.open, a.ended = a.open.minus(size), a.ended.plus(growth)
-			a.replaced = a.replaced.minus(size.minus(growth))
+			a.replaced = a.replaced.minus(replaced)
 		}
 	}
 }
