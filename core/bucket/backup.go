@@ -110,7 +110,7 @@ func (s *Store) loadKey(ctx context.Context, one Saved) error {
 	if !ok {
 		return fmt.Errorf("access key %.40q: %w", one.Key, ErrNoSuchKey)
 	}
-	now, _, err := readForChange(ctx, s, s.rows.keys, "key", string(one.Key))
+	now, err := readQuorum(ctx, s, s.rows.keys, "key", string(one.Key))
 	if err != nil {
 		return err
 	}

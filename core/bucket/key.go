@@ -161,7 +161,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	if err := k.Validate(); err != nil {
 		return k, err
 	}
-	_, stamp, err := readForChange(ctx, s, s.rows.keys, "key", string(k.ID))
+	_, stamp, err := s.readKeyForChange(ctx, k.ID)
 	if err != nil {
 		return k, err
 	}
@@ -169,6 +169,15 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		k.Created = stamp.Time()
 	}
 	return s.writeKey(ctx, k, stamp)
+}
+
+// readKeyForChange is readForChange for an access key. Its stamp leaves room below it for those of
+// SetKeyQuota, also if the row's stamp is ahead of the clock.
+func (s *Store) readKeyForChange(ctx context.Context, id KeyID) (row keyRow, stamp hlc.Stamp, err error) {
+	if row, err = readQuorum(ctx, s, s.rows.keys, "key", string(id)); err == nil {
+		stamp, err = s.clock.After(ctx, row.stamp().Add(time.Millisecond))
+	}
+	return row, stamp, err
 }
 
 func (s *Store) writeKey(ctx context.Context, k Key, stamp hlc.Stamp) (Key, error) {
@@ -189,7 +198,7 @@ var ErrRotating = errors.New("its former secret is still valid")
 //
 // Errors: ErrNoSuchKey, ErrKeyEnded, ErrRotating; *quorum.Error.
 func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) (Key, error) {
-	row, stamp, err := readForChange(ctx, s, s.rows.keys, "key", string(id))
+	row, stamp, err := s.readKeyForChange(ctx, id)
 	if err != nil {
 		return Key{}, err
 	}
@@ -219,7 +228,7 @@ const forgetTasks = 8
 // Errors: ErrNoSuchKey, after it has removed what an interrupted call left; *quorum.Error. After the last,
 // the key may be revoked while some of its grants are left: repeat the call.
 func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
-	row, stamp, err := readForChange(ctx, s, s.rows.keys, "key", string(id))
+	row, stamp, err := s.readKeyForChange(ctx, id)
 	if err != nil {
 		return err
 	}

@@ -100,6 +100,29 @@ func TestQuotaUndoesNoRevocation(t *testing.T) {
 	}
 }
 
+// TestQuotaUndoesNoLateRevocation: nor does it if the key has a stamp that is ahead of all clocks.
+func TestQuotaUndoesNoLateRevocation(t *testing.T) {
+	w := newTown(t, 16)
+	k := w.key(0, 0)
+	w.must(0, func(ctx context.Context, s *bucket.Store) error { return s.StampKey(ctx, k, time.Hour) })
+	w.run(time.Second)
+	first := w.Machines[0].Node.Buckets()
+	errs := w.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
+		if s == first {
+			return s.DeleteKey(ctx, k.ID)
+		}
+		_, err := s.SetKeyQuota(ctx, k.ID, 7)
+		return err
+	})
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+	w.run(time.Second)
+	if _, err := w.secrets(2, k.ID); !errors.Is(err, bucket.ErrNoSuchKey) {
+		t.Errorf("the deleted key: %v", err)
+	}
+}
+
 // TestKeysExpire: a key ends by itself on every node, also where the clock is wrong. It is still listed.
 func TestKeysExpire(t *testing.T) {
 	const valid = 30 * time.Second

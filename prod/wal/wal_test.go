@@ -147,6 +147,18 @@ func TestRule03(t *testing.T) {
 	}
 }
 
+// TestShortFirstRecord: a segment begins with the length of the one before. Less than that is damage.
+func TestShortFirstRecord(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "store")
+	short := segment{7, 2}.record(nil, 0, func(b []byte) []byte { return append(b, "short"...) })
+	if err := os.WriteFile(fileOf(path, 2), short, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := replay(path, 7, 1); !errors.Is(err, ErrDamaged) {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
 // TestModel compares the log with a list of its records, over segments and lives.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

@@ -138,6 +138,10 @@ func TestNoGrowthOutOfEncryption(t *testing.T) {
 	if w.mustRun(t, time.Minute); !first.Node.Cluster().Encrypted() || !warns(t, w, 0, "has no key") {
 		t.Errorf("the data has moved, or the status does not say what to do: %s", w.Progress())
 	}
+	var s admin.Status
+	if operator(t, w, 2, "GET", "/v1/status", "", &s); !s.Cluster.KeyMissing {
+		t.Error("the node that has joined does not know that it lacks a key")
+	}
 	operator(t, w, 0, "POST", "/v1/layout/params", `{"replicas":3}`, nil)
 	for _, c := range []struct {
 		body   string

@@ -173,6 +173,23 @@ func TestSimulate(t *testing.T) {
 	}
 }
 
+// TestSimulateEncrypted: a member without a key ends the encryption. A machine that is yet to come does not.
+func TestSimulateEncrypted(t *testing.T) {
+	w := halved()
+	for i := range w.cluster.status.Nodes {
+		w.cluster.status.Nodes[i].Member.Encrypted = true
+	}
+	w.cluster.status.Nodes = append(w.cluster.status.Nodes,
+		membership.NodeStatus{ID: [32]byte{3}, Member: membership.Member{Name: "idle"}, Zone: "nice"})
+	for name, ends := range map[string]bool{"idle": true, "new": false} {
+		code, text := w.do(t, "POST", "/v1/layout/simulate",
+			`{"add":[{"name":"`+name+`","zone":"nice","capacity_bytes":99000000000}]}`, nil)
+		if code != 200 || strings.Contains(text, "encryption_ends") != ends {
+			t.Errorf("with %s: %d %s", name, code, text)
+		}
+	}
+}
+
 // TestSimulationIsAContract: programs read these fields.
 func TestSimulationIsAContract(t *testing.T) {
 	w := halved()

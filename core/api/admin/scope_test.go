@@ -177,6 +177,20 @@ func TestTokens(t *testing.T) {
 	}
 }
 
+// TestImportAgain: an import that changes nothing writes nothing. One that does keeps overlap and quota.
+func TestImportAgain(t *testing.T) {
+	w := newWorld()
+	want := bucket.Key{ID: "AKIA1", Secret: "sixteencharacters", Created: epoch, Former: "former",
+		FormerUntil: epoch.Add(time.Hour), QuotaBytes: 7}
+	w.buckets.keys = []bucket.Key{want}
+	w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"}`, nil)
+	w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters","name":"new"}`, nil)
+	want.Name = "new"
+	if written := w.buckets.keys[1:]; len(written) != 1 || written[0] != want {
+		t.Errorf("%d writes, want one that changes only the name", len(written))
+	}
+}
+
 // TestKeysEnd: keys are created with an end and rotated with an overlap; those that have expired are still
 // shown.
 func TestKeysEnd(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"granary/core/bucket"
+	"granary/core/object"
 )
 
 // late is a body that comes after something has happened.
@@ -94,6 +95,26 @@ func TestCreateBucketCanBeRevoked(t *testing.T) {
 			wire: late{strings.NewReader(createXML), revoke}})
 		if _, made := w.store.buckets["late"]; made || resp.StatusCode != http.StatusForbidden {
 			t.Errorf("without %s: created %v: %s", name, made, text(resp))
+		}
+	}
+}
+
+// TestCopyKeepsItsTags: a copy that a tag of its source allows goes on, as long as the policy names that tag.
+func TestCopyKeepsItsTags(t *testing.T) {
+	w := newWorld(t)
+	w.put("a", "hello", object.Header{Name: object.HeaderTagging, Value: "public=yes"})
+	allow := func(value string) {
+		w.setPolicy(allowed("Allow", guestKey, "s3:Put*", "/b"), `{"Effect":"Allow","Principal":{"AWS":"`+
+			guestKey+`"},"Action":"s3:Get*","Resource":"arn:aws:s3:::bucket/a",`+
+			`"Condition":{"StringEquals":{"s3:ExistingObjectTag/public":"`+value+`"}}}`)
+	}
+	allow("yes")
+	w.must(200, ask{method: "PUT", target: "/bucket/b", key: guestKey,
+		headers: []string{"X-Amz-Copy-Source: bucket/a"}})
+	for value, want := range map[string]bool{"yes": true, "no": false} {
+		allow(value)
+		if b := w.store.buckets["bucket"]; w.store.use.Allowed(&b) != want {
+			t.Errorf("the policy wants public=%s: allowed %v", value, !want)
 		}
 	}
 }
