@@ -111,15 +111,30 @@ type deleteList struct {
 // An object with an etag is deleted only if it still has that.
 type versionOf struct{ key, version, etag string }
 
-// identify adds the elements that name it.
+// identify adds the elements that name it. Control characters become U+FFFD, unlike in listings: Python's
+// clients send them, but cannot read an answer that has them.
 func (v versionOf) identify(d *doc) {
 	d.text("Key", v.key)
 	d.some("VersionId", v.version)
 }
 
-// parseDelete parses the document of a DeleteObjects.
+// parseDelete parses the document of a DeleteObjects. Its keys may have characters that XML does not allow.
 func parseDelete(b []byte) (deleteList, error) {
-	b, escaped := escapeControls(b)
+	l, err := parseDeleteXML(b)
+	if err == nil {
+		return l, nil
+	}
+	l, err = parseDeleteXML(escapeControls(b))
+	for i := range l.objects {
+		o := &l.objects[i]
+		o.key, _ = unescape(o.key, false)
+		o.version, _ = unescape(o.version, false)
+	}
+	return l, err
+}
+
+// parseDeleteXML is parseDelete for valid XML.
+func parseDeleteXML(b []byte) (deleteList, error) {
 	var x struct {
 		Quiet  string     `xml:"Quiet"`
 		Object versionsOf `xml:"Object"`
@@ -141,12 +156,6 @@ func parseDelete(b []byte) (deleteList, error) {
 	case "", "false", "0":
 	default:
 		return deleteList{}, malformed(errors.New("element Quiet is neither true nor false"))
-	}
-	for i := range l.objects {
-		if o := &l.objects[i]; escaped {
-			o.key, _ = unescape(o.key, false)
-			o.version, _ = unescape(o.version, false)
-		}
 	}
 	return l, nil
 }
@@ -176,9 +185,9 @@ func (l *versionsOf) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error 
 var controls = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f]|&#x?[0-9A-Fa-f]+;|%`)
 
 // escapeControls returns a document that encoding/xml can read. Clients write the control characters of keys
-// plainly, or as references like in listings. Here they become percent escapes.
-func escapeControls(b []byte) (out []byte, escaped bool) {
-	out = controls.ReplaceAllFunc(b, func(found []byte) []byte {
+// plainly, or as references like in listings. Here they become percent escapes, as percent signs do.
+func escapeControls(b []byte) []byte {
+	return controls.ReplaceAllFunc(b, func(found []byte) []byte {
 		text := string(found)
 		if digits, ok := strings.CutPrefix(text, "&#"); ok {
 			base := 10
@@ -186,18 +195,13 @@ func escapeControls(b []byte) (out []byte, escaped bool) {
 				digits, base = digits[1:], 16
 			}
 			n, err := strconv.ParseInt(strings.TrimSuffix(digits, ";"), base, 32)
-			if err != nil || inXML(rune(n)) {
+			if err != nil || n != '%' && inXML(rune(n)) {
 				return found
 			}
 			text = string(rune(n))
 		}
-		escaped = escaped || text != "%"
 		return appendEscaped(nil, text)
 	})
-	if !escaped {
-		return b, false
-	}
-	return out, true
 }
 
 // result builds the answer to a DeleteObjects.

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"crypto/tls"
+	"encoding/xml"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -75,15 +76,21 @@ func FuzzDeleteXML(f *testing.F) {
 		if len(l.objects) == 0 || len(l.objects) > object.DeleteMax {
 			t.Fatalf("%d keys", len(l.objects))
 		}
-		var d doc
+		var answer, d doc // d names the objects as a listing does
+		l.result(&answer, make([]deletion, len(l.objects)))
+		if err := xml.Unmarshal(answer.b, new(struct{})); err != nil {
+			t.Fatalf("the answer %q: %v", answer.b, err)
+		}
 		d.begin("Delete")
-		for _, o := range l.objects {
+		for i, o := range l.objects {
 			if !utf8.ValidString(o.key) {
 				t.Fatalf("key %q", o.key)
 			}
 			d.open("Object")
-			o.identify(&d)
+			d.key("Key", o.key)
+			d.someKey("VersionId", o.version)
 			d.close("Object")
+			l.objects[i].etag = ""
 		}
 		d.close("Delete")
 		again, err := parseDelete(d.b)

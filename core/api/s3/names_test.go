@@ -34,6 +34,20 @@ func TestControlCharacters(t *testing.T) {
 	}
 }
 
+// TestKeysBesideControlCharacters: the way in which control characters are read changes no other key.
+func TestKeysBesideControlCharacters(t *testing.T) {
+	for written, want := range map[string]string{
+		"<![CDATA[&#1;]]>":                        "&#1;",
+		"&#37;41</Key></Object><Object><Key>&#1;": "%41",
+		"&#x25;</Key></Object><Object><Key>\x01":  "%",
+	} {
+		l, err := parseDelete([]byte("<Delete><Object><Key>" + written + "</Key></Object></Delete>"))
+		if err != nil || l.objects[0].key != want {
+			t.Errorf("%q: %q, %v; want %q", written, l.objects, err, want)
+		}
+	}
+}
+
 // TestCopySourcePlus: a + is a space in the header that names a copy's source, and itself in a path.
 func TestCopySourcePlus(t *testing.T) {
 	w := newWorld(t)
