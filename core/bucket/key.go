@@ -69,10 +69,21 @@ type keyState struct {
 // keyRow is stored under the key's id.
 type keyRow struct {
 	State crdt.LWW[keyState] `cbor:"1,keyasint"`
+	// Generation counts the deletions of the key. Every other change keeps the generation that it read, so it
+	// loses against a concurrent deletion whatever its stamp.
+	Generation uint64 `cbor:"2,keyasint,omitempty"`
 }
 
-// Join implements crdt.Lattice.
-func (k keyRow) Join(o keyRow) keyRow { return keyRow{State: k.State.Join(o.State)} }
+// Join implements crdt.Lattice. The higher generation wins, and within one generation the later state.
+func (k keyRow) Join(o keyRow) keyRow {
+	switch {
+	case k.Generation > o.Generation:
+		return k
+	case k.Generation < o.Generation:
+		return o
+	}
+	return keyRow{State: k.State.Join(o.State), Generation: k.Generation}
+}
 
 func (k keyRow) stamp() hlc.Stamp { return k.State.Stamp }
 
@@ -161,14 +172,14 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	if err := k.Validate(); err != nil {
 		return k, err
 	}
-	_, stamp, err := s.readKeyForChange(ctx, k.ID)
+	row, stamp, err := s.readKeyForChange(ctx, k.ID)
 	if err != nil {
 		return k, err
 	}
 	if k.Created.IsZero() {
 		k.Created = stamp.Time()
 	}
-	return s.writeKey(ctx, k, stamp)
+	return s.writeKey(ctx, k, row.Generation, stamp)
 }
 
 // readKeyForChange is readForChange for an access key. Its stamp leaves room below it for those of
@@ -180,11 +191,12 @@ func (s *Store) readKeyForChange(ctx context.Context, id KeyID) (row keyRow, sta
 	return row, stamp, err
 }
 
-func (s *Store) writeKey(ctx context.Context, k Key, stamp hlc.Stamp) (Key, error) {
+func (s *Store) writeKey(ctx context.Context, k Key, generation uint64, stamp hlc.Stamp) (Key, error) {
 	row := keyRow{State: crdt.LWW[keyState]{Stamp: stamp, Value: keyState{Live: true, Secret: k.Secret,
 		Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created.UnixMilli(),
 		Expires: toMillis(k.Expires), Former: k.Former, FormerUntil: toMillis(k.FormerUntil),
 		QuotaBytes: k.QuotaBytes}}}
+	row.Generation = generation
 	k, _ = row.key(k.ID)
 	return k, write(ctx, s, s.rows.keys, string(k.ID), row)
 }
@@ -194,7 +206,7 @@ func (s *Store) writeKey(ctx context.Context, k Key, stamp hlc.Stamp) (Key, erro
 var ErrRotating = errors.New("its former secret is still valid")
 
 // RotateKey gives an access key a new secret. The former one stays valid for overlap. Without an overlap, one
-// from an earlier rotation ends too. Of two concurrent rotations one wins.
+// from an earlier rotation ends too. Of two concurrent rotations one wins. A concurrent deletion always wins.
 //
 // Errors: ErrNoSuchKey, ErrKeyEnded, ErrRotating; *quorum.Error.
 func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) (Key, error) {
@@ -216,7 +228,7 @@ func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) 
 	if overlap > 0 {
 		k.Former, k.FormerUntil = row.State.Value.Secret, s.env.Wall().Add(overlap)
 	}
-	return s.writeKey(ctx, k, stamp)
+	return s.writeKey(ctx, k, row.Generation, stamp)
 }
 
 // forgetTasks is how many buckets forget a deleted key at a time.
@@ -234,7 +246,7 @@ func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
 	}
 	_, found := row.key(id)
 	if found {
-		revoked := keyRow{State: crdt.LWW[keyState]{Stamp: stamp}}
+		revoked := keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: row.Generation + 1}
 		if err := write(ctx, s, s.rows.keys, string(id), revoked); err != nil {
 			return err
 		}

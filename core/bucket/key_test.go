@@ -372,3 +372,39 @@ func TestTokensMax(t *testing.T) {
 		t.Errorf("in place of a deleted one: %v", err)
 	}
 }
+
+// TestRotationUndoesNoDeletion: a rotation that read the key before it was deleted, and has the later stamp,
+// does not bring it back. An import after the deletion does.
+func TestRotationUndoesNoDeletion(t *testing.T) {
+	w := newTown(t, 16)
+	k := w.key(0, 0)
+	w.run(time.Second)
+	m := w.Machines[0]
+	m.Env.Go("delete", func() {
+		if err := m.Node.Buckets().DeleteKey(m.Env.Background(), k.ID); err != nil {
+			t.Error(err)
+		}
+	})
+	w.run(5 * time.Millisecond)
+	w.must(1, func(ctx context.Context, s *bucket.Store) error {
+		_, err := s.RotateKey(ctx, k.ID, time.Hour) // fails if the two calls did not overlap
+		return err
+	})
+	w.run(time.Second)
+	for i := range 3 {
+		if _, err := w.secrets(i, k.ID); !errors.Is(err, bucket.ErrNoSuchKey) {
+			t.Errorf("node %d, the deleted key: %v", i, err)
+		}
+	}
+	w.must(1, func(ctx context.Context, s *bucket.Store) error {
+		if _, err := s.PutKey(ctx, k); err != nil {
+			return err
+		}
+		_, err := s.RotateKey(ctx, k.ID, time.Hour)
+		return err
+	})
+	w.run(time.Second)
+	if got, err := w.secrets(2, k.ID); err != nil || len(got) != 2 {
+		t.Errorf("after an import and a rotation: %d secrets, %v", len(got), err)
+	}
+}

@@ -50,7 +50,7 @@ func (s *Store) SetKeyQuota(ctx context.Context, id KeyID, bytes int64) (Key, er
 		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
 	}
 	k.QuotaBytes = bytes
-	return s.writeKey(ctx, k, row.stamp()+1)
+	return s.writeKey(ctx, k, row.Generation, row.stamp()+1)
 }
 
 // QuotaOf returns the quota of an access key, and if it has one, the buckets that the key owns. They are

@@ -83,6 +83,7 @@ func TestKeyRowLaws(t *testing.T) {
 			row.State = crdt.LWW[keyState]{Stamp: drawStamp(t),
 				Value: keyState{Live: rapid.Bool().Draw(t, "live"),
 					Secret: rapid.SampledFrom([]string{"", "s", "t"}).Draw(t, "secret")}}
+			row.Generation = rapid.Uint64Range(0, 2).Draw(t, "generation")
 		}
 		return row
 	}))
