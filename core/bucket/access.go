@@ -12,9 +12,10 @@ type Decision struct {
 // Decide decides whether a request is allowed in the bucket; it sets r.Bucket. All access is decided here,
 // except for K2V, which knows only grants.
 //
-// A request is allowed if a grant or the policy allows it and the policy does not deny it. There are two
-// exceptions. A key with the owner permission may always read, replace and delete the policy. A request
-// without a signature never gets the owner permission, whatever the policy says.
+// A request is allowed if a grant or the policy allows it and the policy does not deny it. There are three
+// exceptions. A key with the owner permission may always read, replace and delete the policy. A statement for
+// everybody never allows an action that needs the owner permission. Under RestrictPublicBuckets, a public
+// policy allows requests only to the keys that it names.
 func (b *Bucket) Decide(r policy.Request) Decision {
 	r.Bucket = b.Name
 	if r.Action.Permissions() == 0 {
@@ -33,10 +34,19 @@ func (b *Bucket) Decide(r policy.Request) Decision {
 		return Decision{true, "the " + has.String() + " permission of key " + r.Key}
 	case effect != policy.Allow:
 		return Decision{false, "no grant and no statement of the policy allows it"}
-	case r.Key == "" && r.Action.Permissions() == policy.Owner:
-		return Decision{false, by + " of the policy allows it, but not without a signature"}
-	case r.Key == "" && b.Block != nil && b.Block.RestrictPublicBuckets && b.Policy.Public():
-		return Decision{false, "the public access block (RestrictPublicBuckets) wants a signature"}
+	}
+	var restriction string
+	switch {
+	case r.Action.Permissions() == policy.Owner:
+		restriction = by + " of the policy is for everybody, and only named keys can get owner actions"
+	case b.Block != nil && b.Block.RestrictPublicBuckets && b.Policy.Public():
+		restriction = "the public access block (RestrictPublicBuckets) disables statements for everybody"
+	}
+	if restriction != "" {
+		r.NamedOnly = true
+		if effect, by = b.Policy.Judge(&r); effect != policy.Allow {
+			return Decision{false, restriction}
+		}
 	}
 	return Decision{true, by + " of the policy"}
 }

@@ -116,3 +116,38 @@ func TestDecide(t *testing.T) {
 		}
 	}
 }
+
+// TestStatementsForEverybody: they never allow owner actions, and nothing at all under RestrictPublicBuckets,
+// whether or not the request is signed. Statements that name the key still count.
+func TestStatementsForEverybody(t *testing.T) {
+	const resources = `"Resource":["arn:aws:s3:::b","arn:aws:s3:::b/*"]`
+	p, err := policy.Parse("b", `{"Statement":[
+		{"Effect":"Allow","Principal":"*","Action":"s3:*",`+resources+`},
+		{"Effect":"Allow","Principal":{"AWS":"named"},"Action":"s3:*",`+resources+`}]}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		key            string
+		action         policy.Action
+		restrict, want bool
+	}{
+		{"stranger", "s3:GetObject", false, true},
+		{"stranger", "s3:GetObject", true, false},
+		{"", "s3:GetObject", true, false},
+		{"reader", "s3:GetObject", true, true},
+		{"reader", "s3:PutObject", true, false},
+		{"named", "s3:GetObject", true, true},
+		{"", "s3:PutBucketPolicy", false, false},
+		{"stranger", "s3:PutBucketPolicy", false, false},
+		{"stranger", "s3:BypassGovernanceRetention", false, false},
+		{"reader", "s3:DeleteBucket", false, false},
+		{"named", "s3:PutBucketPolicy", false, true},
+	} {
+		b := bucket.Bucket{Name: "b", Policy: p, Grants: []bucket.Grant{{Key: "reader", Read: true}},
+			Block: &policy.PublicAccessBlock{RestrictPublicBuckets: tt.restrict}}
+		if got := b.Decide(policy.Request{Key: tt.key, Action: tt.action}); got.Allowed != tt.want {
+			t.Errorf("%+v: %+v", tt, got)
+		}
+	}
+}

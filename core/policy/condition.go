@@ -61,22 +61,6 @@ func (c *condition) fits(r *Request, have string) bool {
 	})
 }
 
-// Prefix lengths, in bits, from which on a network is small enough for a policy not to be public.
-const (
-	confined4 = 8
-	confined6 = 32
-)
-
-// confines reports whether the condition holds for few addresses only.
-func (c condition) confines() bool {
-	return c.op != nil && c.op.name == "IpAddress" && !c.ifExists &&
-		!slices.ContainsFunc(c.values, func(want string) bool {
-			n, err := parseNetwork(want)
-			return err != nil || n.Addr().Is4() && n.Bits() < confined4 || n.Addr().Is6() &&
-				n.Bits() < confined6
-		})
-}
-
 // valueType is the type of the values of a condition key.
 type valueType uint8
 

@@ -84,7 +84,12 @@ func (p *Policy) Without(bucket string, sids ...string) (*Policy, error) {
 //
 // Errors: ErrMalformed.
 func (p *Policy) Private(bucket string) (*Policy, error) {
-	return p.edit(bucket, nil, (*statement).public)
+	p, err := p.edit(bucket, nil, func(s *statement) bool { return exceedsConfinement(s.openNetworks()) })
+	if err != nil || !p.Public() {
+		return p, err
+	}
+	// The remaining statements are public only together.
+	return p.edit(bucket, nil, func(s *statement) bool { return len(s.openNetworks()) > 0 })
 }
 
 // WithoutKey returns the policy without the statements that are about one key alone; nil if no other is left.

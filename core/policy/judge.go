@@ -27,6 +27,8 @@ type Request struct {
 	Param func(name string) (value string, sent bool)
 	// Tags returns those of the object. It is called only if a condition names one. Nil: none is known.
 	Tags func() tag.Set
+	// NamedOnly ignores Allow statements that do not name Key, such as those for everybody.
+	NamedOnly bool
 
 	matcher matcher
 }
@@ -62,6 +64,9 @@ func (p *Policy) Judge(r *Request) (effect Effect, by string) {
 	r.matcher = matcher{}
 	for i := range p.statements {
 		s := &p.statements[i]
+		if r.NamedOnly && !s.deny && !slices.Contains(s.principals.keys, r.Key) {
+			continue
+		}
 		if (s.deny || effect == None) && s.covers(r, action, resource) {
 			if effect, by = Allow, s.name(i); s.deny {
 				return Deny, by
@@ -119,19 +124,6 @@ func (p *principals) has(key string) bool {
 	return (p.everyone || key != "" && slices.Contains(p.keys, key)) != p.not
 }
 
-// Public reports whether the policy gives access to everybody: an allowing statement names no keys, and has
-// no condition for a small network.
-//
-// Source: "The meaning of public" in the S3 user guide.
-func (p *Policy) Public() bool {
-	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool { return s.public() })
-}
-
-// public reports whether the statement makes a policy public.
-func (s *statement) public() bool {
-	return !s.deny && s.principals.everyone && !slices.ContainsFunc(s.conditions, condition.confines)
-}
-
 // Names reports whether a statement allows something to this key by name.
 func (p *Policy) Names(key string) bool {
 	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
@@ -161,6 +153,6 @@ type PublicAccessBlock struct {
 	IgnorePublicAcls bool `cbor:"2,keyasint,omitempty"`
 	// BlockPublicPolicy refuses policies that make something public.
 	BlockPublicPolicy bool `cbor:"3,keyasint,omitempty"`
-	// RestrictPublicBuckets has a public policy allow nothing to requests without a signature.
+	// RestrictPublicBuckets lets a public policy allow requests only to the keys that it names.
 	RestrictPublicBuckets bool `cbor:"4,keyasint,omitempty"`
 }

@@ -1,0 +1,45 @@
+package policy
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// TestPublicNetworks: networks count together, also across statements, and Private removes them.
+func TestPublicNetworks(t *testing.T) {
+	var all []string
+	for i := range 256 {
+		all = append(all, fmt.Sprintf("%d.0.0.0/8", i))
+	}
+	for _, tt := range []struct {
+		name       string
+		statements [][]string
+		public     bool
+	}{
+		{"all addresses", [][]string{all}, true},
+		{"two statements", [][]string{{"11.0.0.0/8"}, {"12.0.0.0/8"}, {"10.0.0.0/8"}}, true},
+		{"IPv6", [][]string{{"2001:db8::/32", "2001:db9::/32"}}, true},
+		{"around a private range", [][]string{{"11.0.0.0/8", "192.168.0.0/13"}}, true},
+		{"one of each family", [][]string{{"11.0.0.0/8", "2001:db8::/32"}}, false},
+		{"overlapping", [][]string{{"11.1.0.0/16", "11.2.3.4/8"}, {"11.0.0.0/8"}}, false},
+		{"private ranges", [][]string{{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "11.0.0.0/8"}}, false},
+		{"offices", [][]string{{"192.0.2.0/24", "198.51.100.7", "2001:db8::1"}}, false},
+	} {
+		var statements []string
+		for _, networks := range tt.statements {
+			statements = append(statements, `{"Effect":"Allow","Principal":"*","Action":"s3:GetObject",`+
+				`"Resource":"arn:aws:s3:::b/*","Condition":{"IpAddress":{"aws:SourceIp":["`+
+				strings.Join(networks, `","`)+`"]}}}`)
+		}
+		p, err := Parse("b", `{"Statement":[`+strings.Join(statements, ",")+`]}`)
+		if err != nil || p.Public() != tt.public {
+			t.Errorf("%s: public %v, %v", tt.name, p.Public(), err)
+			continue
+		}
+		private, err := p.Private("b")
+		if err != nil || private.Public() || !tt.public && len(private.statements) != len(p.statements) {
+			t.Errorf("%s: Private returned %s, %v", tt.name, private.Document(), err)
+		}
+	}
+}
