@@ -1,6 +1,9 @@
 package policy
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 // Action is the kind of a request, by the name of its S3 permission: "s3:GetObject".
 type Action string
@@ -173,6 +176,21 @@ func (a Action) Permissions() Permission { return ruleOf[a].by }
 
 // OnObject reports whether the action is about an object, not a bucket.
 func (a Action) OnObject() bool { return ruleOf[a].kind == onObject }
+
+// versionActions are the actions that a request needs if it names a version.
+var versionActions = map[Action]Action{
+	"s3:GetObject":           "s3:GetObjectVersion",
+	"s3:GetObjectAttributes": "s3:GetObjectVersionAttributes",
+	"s3:GetObjectAcl":        "s3:GetObjectVersionAcl",
+	"s3:GetObjectTagging":    "s3:GetObjectVersionTagging",
+	"s3:PutObjectAcl":        "s3:PutObjectVersionAcl",
+	"s3:PutObjectTagging":    "s3:PutObjectVersionTagging",
+	"s3:DeleteObject":        "s3:DeleteObjectVersion",
+	"s3:DeleteObjectTagging": "s3:DeleteObjectVersionTagging",
+}
+
+// OnVersion returns the action that the same request needs if it names a version of the object.
+func (a Action) OnVersion() Action { return cmp.Or(versionActions[a], a) }
 
 // lists reports whether the action lists the content of a bucket.
 func (a Action) lists() bool { return strings.HasPrefix(string(a), "s3:ListBucket") }

@@ -175,5 +175,8 @@ func (c accessExplainCmd) Run(a *app) error {
 			return
 		}
 		a.printf("no: %s\n", d.Rule)
+		if d.Warning != "" {
+			a.printf("warning: %s\n", d.Warning)
+		}
 	})
 }

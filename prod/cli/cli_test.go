@@ -259,6 +259,9 @@ func TestGolden(t *testing.T) {
 		"access-explain": {"access explain GKB s3:GetObject photos/a/b", map[string]string{
 			"POST /v1/buckets/photos/explain": `{"allowed":true,"rule":"the read permission of key GKB"}`},
 			""},
+		"access-explain-version": {"access explain GKB s3:GetObject photos/a", map[string]string{
+			"POST /v1/buckets/photos/explain": `{"allowed":false,"rule":"statement 1 of the policy denies it",
+				"warning":"the same request with a version id is allowed"}`}, ""},
 		"access-explain-no": {"access explain - s3:ListBucket photos --prefix web/ --from 192.0.2.7",
 			map[string]string{"POST /v1/buckets/photos/explain": `{"allowed":false,
 "rule":"no grant and no statement of the policy allows it"}`}, ""},

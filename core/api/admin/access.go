@@ -3,6 +3,7 @@ package admin
 import (
 	"net/netip"
 
+	"granary/core/bucket"
 	"granary/core/policy"
 )
 
@@ -57,5 +58,25 @@ func (h *Handler) explainAccess(r request, in Access) (Decision, error) {
 	if in.Prefix != "" {
 		asked.Param = func(name string) (string, bool) { return in.Prefix, name == "prefix" }
 	}
-	return Decision(b.Decide(asked)), nil
+	d := b.Decide(asked)
+	out := Decision{Allowed: d.Allowed, Rule: d.Rule}
+	if !d.Allowed {
+		out.Warning = warnOfVersionAccess(&b, asked)
+	}
+	return out, nil
+}
+
+// warnOfVersionAccess returns a warning if a denied request is allowed once it names a version. As at AWS,
+// that is a separate action, which a Deny of s3:GetObject does not cover.
+func warnOfVersionAccess(b *bucket.Bucket, denied policy.Request) string {
+	denied.Action = denied.Action.OnVersion()
+	d := b.Decide(denied)
+	if !d.Allowed {
+		return ""
+	}
+	when := "the same request with a version id is allowed"
+	if b.Versioning == bucket.Unversioned {
+		when = "once versioning is enabled, " + when
+	}
+	return when + " by " + d.Rule + "; to prevent that, deny " + string(denied.Action) + " too"
 }

@@ -247,10 +247,10 @@ func TestPolicy(t *testing.T) {
 	}
 	for request, want := range map[string]Decision{
 		`{"action":"s3:ListBucket","from":"192.0.2.7","prefix":"web/"}`: {true,
-			"statement 1 (lan) of the policy"},
+			"statement 1 (lan) of the policy", ""},
 		`{"action":"s3:ListBucket","from":"192.0.2.7"}`: {false,
-			"no grant and no statement of the policy allows it"},
-		`{"key":"GKA","action":"s3:GetObject","object":"a"}`: {true, "the read permission of key GKA"},
+			"no grant and no statement of the policy allows it", ""},
+		`{"key":"GKA","action":"s3:GetObject","object":"a"}`: {true, "the read permission of key GKA", ""},
 	} {
 		var got Decision
 		if w.must(t, "POST", "/v1/buckets/photos/explain", request, &got); got != want {
@@ -261,6 +261,21 @@ func TestPolicy(t *testing.T) {
 	w.must(t, "PUT", "/v1/buckets/photos/policy", `{}`, &b)
 	if len(b.Policy) > 0 {
 		t.Errorf("a policy that was taken away: %s", b.Policy)
+	}
+}
+
+// TestExplainWarnsOfVersions: a Deny of s3:GetObject does not cover requests with a version id.
+func TestExplainWarnsOfVersions(t *testing.T) {
+	w := newWorld()
+	for action, warns := range map[string]bool{"s3:GetObject": true, "s3:GetObject*": false} {
+		w.must(t, "PUT", "/v1/buckets/photos/policy", `{"policy":{"Statement":{"Effect":"Deny",`+
+			`"Principal":"*","Action":"`+action+`","Resource":"arn:aws:s3:::photos/*"}}}`, nil)
+		var got Decision
+		w.must(t, "POST", "/v1/buckets/photos/explain", `{"key":"GKA","action":"s3:GetObject","object":"a"}`,
+			&got)
+		if got.Allowed || strings.Contains(got.Warning, "deny s3:GetObjectVersion") != warns {
+			t.Errorf("Deny of %s: %+v", action, got)
+		}
 	}
 }
 

@@ -296,6 +296,8 @@ type Access struct {
 type Decision struct {
 	Allowed bool   `json:"allowed"`
 	Rule    string `json:"rule"`
+	// Warning says how a denied request can still succeed; empty if no such way is known.
+	Warning string `json:"warning,omitempty"`
 }
 
 // Consistency is the default consistency of a bucket.

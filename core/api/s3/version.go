@@ -10,22 +10,10 @@ import (
 	"granary/core/policy"
 )
 
-// versionActions are the actions that a request needs if it names a version.
-var versionActions = map[policy.Action]policy.Action{
-	"s3:GetObject":           "s3:GetObjectVersion",
-	"s3:GetObjectAttributes": "s3:GetObjectVersionAttributes",
-	"s3:GetObjectAcl":        "s3:GetObjectVersionAcl",
-	"s3:GetObjectTagging":    "s3:GetObjectVersionTagging",
-	"s3:PutObjectAcl":        "s3:PutObjectVersionAcl",
-	"s3:PutObjectTagging":    "s3:PutObjectVersionTagging",
-	"s3:DeleteObject":        "s3:DeleteObjectVersion",
-	"s3:DeleteObjectTagging": "s3:DeleteObjectVersionTagging",
-}
-
 // actionOn returns the action for a version of an object, or for the object if version is empty.
 func actionOn(a policy.Action, version string) policy.Action {
-	if of := versionActions[a]; of != "" && version != "" {
-		return of
+	if version != "" {
+		return a.OnVersion()
 	}
 	return a
 }
