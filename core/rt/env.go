@@ -51,7 +51,8 @@ type Env interface {
 	// Self is the node's own id.
 	Self() NodeID
 
-	// Now is the time since the node's start, on its monotonic clock. It never decreases while the node runs.
+	// Now reads the node's monotonic clock. It is never negative, and never decreases while the node runs.
+	// Its origin is arbitrary, and differs after each start.
 	Now() time.Duration
 	// Wall is the node's wall clock in UTC. It may be wrong, and may jump in either direction.
 	Wall() time.Time

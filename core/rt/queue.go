@@ -76,7 +76,7 @@ func (q *Queue[T]) Get(ctx context.Context) (T, error) {
 
 // GetFor is Get that returns ErrTimeout after d.
 func (q *Queue[T]) GetFor(ctx context.Context, d time.Duration) (T, error) {
-	end := q.env.Now() + d
+	end := AddDurations(q.env.Now(), d)
 	for {
 		v, node, err := q.take()
 		if err != nil || node == nil {

@@ -18,7 +18,7 @@ type Env struct {
 	id      rt.NodeID
 	name    string
 	index   uint64
-	boot    time.Duration
+	boot    time.Duration // virtual time at which the monotonic clock read zero
 	wall    time.Duration // offset of the node's wall clock from true time
 	dead    bool
 	paused  bool
@@ -36,6 +36,9 @@ type Env struct {
 func (s *Sched) NewEnv(id rt.NodeID, name string) *Env {
 	e := &Env{s: s, id: id, name: name, index: uint64(len(s.envs)), boot: s.now, life: s.lives[name],
 		streams: map[string]*rand.Rand{}}
+	if most := s.opts.ClockStartMax; most > 0 {
+		e.boot -= 1 + time.Duration(s.stream(fmt.Sprintf("clock/%s/%d", name, e.life)).Int64N(int64(most)))
+	}
 	s.lives[name]++
 	e.root = &simCtx{env: e}
 	s.envs = append(s.envs, e)
@@ -206,7 +209,7 @@ func (e *Env) WithCancel(ctx context.Context) (context.Context, context.CancelFu
 func (e *Env) WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	e.enterAny()
 	c := e.newCtx(ctx)
-	if end := e.s.now + max(d, 0); c.err == nil && (!c.limited || end < c.deadline) {
+	if end := rt.AddDurations(e.s.now, max(d, 0)); c.err == nil && (!c.limited || end < c.deadline) {
 		c.deadline, c.limited = end, true
 		c.timer.fire = func() { c.finish(context.DeadlineExceeded) }
 		e.s.arm(&c.timer, d)

@@ -32,6 +32,9 @@ type Options struct {
 	CPU CPU
 	// Epoch is the wall time at virtual time 0; zero means 2026-01-01 00:00 UTC.
 	Epoch time.Time
+	// ClockStartMax bounds the random value at which the monotonic clock of each incarnation starts; 0 means
+	// that all start at zero.
+	ClockStartMax time.Duration
 	// Log, if not nil, receives every log line.
 	Log func(Line)
 	// Window, if not empty, records the events with numbers in [Window[0], Window[1]) in full; see
@@ -107,7 +110,7 @@ var ErrStalled = errors.New("sched: every task waits and no timer is set")
 // Run advances virtual time by d and runs all tasks and timers that are due. It returns the first failure of
 // the run: a panic in a task, a violated Always, or the error given to Fail.
 func (s *Sched) Run(d time.Duration) error {
-	end := s.now + d
+	end := rt.AddDurations(s.now, d)
 	for s.step(end) {
 	}
 	if s.failure == nil {
@@ -119,7 +122,7 @@ func (s *Sched) Run(d time.Duration) error {
 // RunUntil runs until done is true, which it checks between tasks. It fails after limit of virtual time, and
 // with ErrStalled if no task can run any more. The error lists where every task waits.
 func (s *Sched) RunUntil(limit time.Duration, done func() bool) error {
-	end := s.now + limit
+	end := rt.AddDurations(s.now, limit)
 	for !done() {
 		if s.step(end) {
 			continue
@@ -214,7 +217,7 @@ func (t *Timer) Reset(d time.Duration) {
 
 func (s *Sched) arm(t *Timer, d time.Duration) {
 	s.timerSeq++
-	t.s, t.at, t.seq = s, s.now+max(d, 0), s.timerSeq
+	t.s, t.at, t.seq = s, rt.AddDurations(s.now, max(d, 0)), s.timerSeq
 	s.timers.push(t)
 }
 
