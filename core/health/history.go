@@ -36,7 +36,7 @@ type history []sample
 // migration has moved is no growth.
 func (h history) with(now sample) history {
 	return append(slices.DeleteFunc(h, func(s sample) bool {
-		age := time.Duration(now.Time-s.Time) * time.Second
+		age := time.Unix(now.Time, 0).Sub(time.Unix(s.Time, 0))
 		return age > historyFor || age < sampleEvery/2 || s.Layout != now.Layout
 	}), now)
 }

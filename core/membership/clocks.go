@@ -47,7 +47,8 @@ func (c *Cluster) onClockReading(peer rt.NodeID, resp *gossipResponse, took time
 	peers := time.UnixMilli(resp.Wall).UTC()
 	ahead := peers.Add(took / 2).Sub(wall)
 	c.lock.Lock()
-	c.clocks.readings[peer] = clockReading{now, ahead, resp.Stamp, peers.Add(-now), resp.Compliance - now}
+	c.clocks.readings[peer] = clockReading{now, ahead, resp.Stamp, peers.Add(-now),
+		rt.AddDurations(resp.Compliance, -now)}
 	for id := range c.clocks.readings { //det:ok the keys are deleted, in any order
 		if !c.doc.present(id) {
 			delete(c.clocks.readings, id)

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -23,7 +22,7 @@ var keyCompliance = []byte("\x01cluster/compliance")
 // complianceClock counts how long the cluster has run. It advances with the monotonic clock alone, so no
 // change of a wall clock moves it. It may be late, and never early.
 type complianceClock struct {
-	ahead  time.Duration // of this process's monotonic clock
+	ahead  time.Duration // of this process's monotonic clock; negative if it is behind
 	stored time.Duration // the last reading in the store
 }
 
@@ -34,7 +33,7 @@ func (k *complianceClock) load(r kv.Reader, now time.Duration) (reached hlc.Stam
 		k.stored = time.Duration(binary.BigEndian.Uint64(raw))
 		reached = hlc.Stamp(binary.BigEndian.Uint64(raw[8:]))
 	}
-	k.ahead = k.stored - now
+	k.ahead = rt.AddDurations(k.stored, -now)
 	return reached
 }
 
@@ -44,7 +43,7 @@ func (c *Cluster) ComplianceTime() time.Duration {
 	now := c.env.Now()
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	return now + c.compliance.ahead
+	return rt.AddDurations(now, c.compliance.ahead)
 }
 
 // ErrClocks means that nobody can tell how long it is until a date.
@@ -74,11 +73,11 @@ func (c *Cluster) RetentionTime() time.Duration {
 	if !ok {
 		return 0
 	}
-	return now + min(reached, c.compliance.ahead)
+	return rt.AddDurations(now, min(reached, c.compliance.ahead))
 }
 
 // RetentionEnd returns the reading that no compliance clock has before a date. The present date comes from a
-// majority of the wall clocks.
+// majority of the wall clocks. The reading saturates for dates that are about 292 years away.
 //
 // Errors: ErrClocks while too few clocks are known, or while they disagree by more than hlc.SkewMax.
 func (c *Cluster) RetentionEnd(date time.Time) (time.Duration, error) {
@@ -90,7 +89,7 @@ func (c *Cluster) RetentionEnd(date time.Time) (time.Duration, error) {
 	latest := c.compliance.ahead
 	for _, r := range fresh {
 		dates = append(dates, r.date)
-		if r.compliance <= c.compliance.ahead+complianceSpread {
+		if r.compliance <= rt.AddDurations(c.compliance.ahead, complianceSpread) {
 			latest = max(latest, r.compliance)
 		}
 	}
@@ -104,7 +103,7 @@ func (c *Cluster) RetentionEnd(date time.Time) (time.Duration, error) {
 	if d := last.Sub(first); d > hlc.SkewMax {
 		return 0, fmt.Errorf("%w: they differ by %v: set them", ErrClocks, d)
 	}
-	return latest + min(date.Sub(first), math.MaxInt64-latest), nil
+	return rt.AddDurations(latest, date.Sub(first)), nil
 }
 
 // retentionReadings returns the voters, and the clocks of those that are known, ours included. The caller
@@ -156,7 +155,7 @@ func (c *Cluster) adoptCompliance(voters []rt.NodeID) {
 func (c *Cluster) storeCompliance(ctx context.Context) error {
 	now := c.ComplianceTime()
 	c.lock.Lock()
-	due := now-c.compliance.stored >= complianceEvery
+	due := now >= rt.AddDurations(c.compliance.stored, complianceEvery)
 	c.lock.Unlock()
 	if !due {
 		return nil

@@ -66,3 +66,23 @@ func TestRetentionClocks(t *testing.T) {
 		t.Errorf("two clocks that differ by 50 minutes, and a silent one: %v, %v", end, err)
 	}
 }
+
+// TestRetentionEndInNewCluster covers a first start, after which the compliance clock is behind the monotonic
+// clock: the offset between them is negative.
+func TestRetentionEndInNewCluster(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		w := newTestCluster(t, 3, nodes)
+		w.form(nodes)
+		w.run(time.Minute)
+		for _, m := range w.machines {
+			end, err := m.c.RetentionEnd(m.env.Wall().Add(time.Hour))
+			if left := end - m.c.RetentionTime(); err != nil || (left-time.Hour).Abs() > time.Second {
+				t.Errorf("%d nodes: a retention of an hour lasts %v at %v: %v", nodes, left, m.name, err)
+			}
+			end, err = m.c.RetentionEnd(m.env.Wall().AddDate(7000, 0, 0))
+			if err != nil || end < 200*365*24*time.Hour {
+				t.Errorf("%d nodes: a retention of 7,000 years ends at %v at %v: %v", nodes, end, m.name, err)
+			}
+		}
+	}
+}

@@ -94,7 +94,7 @@ func newTestCluster(t *testing.T, seed uint64, n int, mutants ...string) *testCl
 	}
 	w := &testCluster{t: t, decided: map[string][]byte{}, rolledBack: func(error) {},
 		s: sched.New(sched.Options{Seed: seed, Shuffle: seed%2 == 1,
-			YieldPerMille: int(seed%3) * 50, Mutants: mutants})}
+			YieldPerMille: int(seed%3) * 50, ClockStartMax: time.Hour, Mutants: mutants})}
 	t.Cleanup(w.s.Stop)
 	if w.net, err = simnet.New(w.s, model, simnet.DefaultOptions()); err != nil {
 		t.Fatal(err)

@@ -77,7 +77,7 @@ func (o topologyOf) GlobalView() (migration.View, error)        { return o.n.c.v
 func (o topologyOf) HedgeDelay([]rt.NodeID) time.Duration       { return 3 * roundTrip }
 func (o topologyOf) RetentionTime() time.Duration               { return o.n.env.Now() + o.n.ahead }
 func (o topologyOf) RetentionEnd(date time.Time) (time.Duration, error) {
-	return o.n.env.Now() + o.n.ahead + date.Sub(o.n.env.Wall()), nil
+	return rt.AddDurations(o.RetentionTime(), date.Sub(o.n.env.Wall())), nil
 }
 func (o topologyOf) Learn(context.Context, rt.NodeID) error { return nil }
 func (o topologyOf) Holders() []rt.NodeID {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -28,6 +29,19 @@ type Lock struct {
 	Released bool `cbor:"5,keyasint,omitempty"`
 }
 
+// overflowedReading is the Reading that earlier builds stored for any date, because of an integer overflow.
+// New retentions stay below it.
+const overflowedReading = time.Duration(math.MaxInt64)
+
+// reading returns the compliance clock's reading at the end of the retention. It is zero if the stored one
+// has overflowed, so that the date alone decides.
+func (l Lock) reading() time.Duration {
+	if l.Reading == overflowedReading {
+		return 0
+	}
+	return l.Reading
+}
+
 // Date is the end of the retention, in UTC.
 func (l Lock) Date() time.Time { return time.UnixMilli(l.Until).UTC() }
 
@@ -43,7 +57,7 @@ func (s *Store) now() moment {
 
 // retains reports whether the retention is not over.
 func (l Lock) retains(now moment) bool {
-	return l.Mode != bucket.NoRetention && (now.wall.Before(l.Date()) || now.compliance < l.Reading)
+	return l.Mode != bucket.NoRetention && (now.wall.Before(l.Date()) || now.compliance < l.reading())
 }
 
 // mayGo returns why a version with this lock must not be deleted. bypass ends a retention in governance mode.
@@ -65,7 +79,7 @@ func (l Lock) mayGo(now moment, bypass bool) error {
 //
 // Errors: ErrLocked.
 func (l Lock) mayBecome(next Lock, now moment, bypass bool) error {
-	longer := next.Mode == l.Mode && next.Until >= l.Until && next.Reading >= l.Reading
+	longer := next.Mode == l.Mode && next.Until >= l.Until && next.reading() >= l.reading()
 	l.Hold = false
 	if longer {
 		return nil
@@ -126,7 +140,7 @@ func (s *Store) measure(l *Lock) error {
 	if err != nil {
 		return fmt.Errorf("retention: %w: %w", quorum.ErrUnavailable, err)
 	}
-	l.Reading = reading
+	l.Reading = min(reading, overflowedReading-1)
 	return nil
 }
 
@@ -147,7 +161,7 @@ func (s *Store) SetRetention(ctx context.Context, b bucket.BucketID, k Key, name
 		v.Lock.Hold, v.Lock.Released = now.Hold, now.Released
 		if next.Mode == now.Mode && next.Until >= now.Until {
 			// The cluster may have been off since. That does not make a retention shorter.
-			v.Lock.Reading = max(next.Reading, now.Reading)
+			v.Lock.Reading = max(next.Reading, now.reading())
 		}
 	})
 }
