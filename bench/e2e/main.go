@@ -75,6 +75,7 @@ var stories = []struct {
 	run  func(context.Context, *scene)
 }{
 	{"dev", devStory},
+	{"expiry", expiryStory},
 	{"join", joinStory},
 	{"grow", growStory},
 	{"upgrade", upgradeStory},

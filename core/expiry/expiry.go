@@ -18,6 +18,7 @@ import (
 	"granary/core/job"
 	"granary/core/kv"
 	"granary/core/layout"
+	"granary/core/lifecycle"
 	"granary/core/object"
 	"granary/core/rt"
 )
@@ -26,9 +27,8 @@ import (
 const Job = "lifecycle"
 
 const (
-	day = 24 * time.Hour
-	// look is the time between two looks for buckets to walk, and that from the start to the first one.
-	look = time.Hour
+	// pollsPerDay is how often the job checks for buckets to walk: hourly, unless the day is shortened.
+	pollsPerDay = 24
 	// pause is the time between two pages.
 	pause = 100 * time.Millisecond
 )
@@ -55,7 +55,7 @@ type Topology interface {
 	First(layout.Prefix) (rt.NodeID, bool)
 }
 
-// Config has the parts of a Worker. All are needed.
+// Config has the parts of a Worker. All but Day are needed.
 type Config struct {
 	Env      rt.Env // its wall clock says which day it is
 	KV       kv.Store
@@ -63,6 +63,7 @@ type Config struct {
 	Buckets  Buckets
 	Topology Topology
 	Jobs     *job.Registry
+	Day      lifecycle.Day // zero: a calendar day
 }
 
 // Worker is the job of a node.
@@ -98,17 +99,20 @@ func New(c Config) *Worker {
 // Start begins the work.
 func (w *Worker) Start(g *rt.Group) { w.job.Start(g, w.step) }
 
+// pollInterval is the time between two checks for buckets to walk, and from the start to the first one.
+func (w *Worker) pollInterval() time.Duration { return max(w.Day.Duration()/pollsPerDay, time.Second) }
+
 // step expires a page, or says how long there is nothing to do.
 func (w *Worker) step(ctx context.Context) (rest time.Duration, err error) {
 	if !w.started {
 		w.started = true
-		return look, w.load()
+		return w.pollInterval(), w.load()
 	}
 	if err := w.Buckets.Fresh(ctx); err != nil { // the rules may have changed
 		return 0, err
 	}
 	now := w.Env.Wall()
-	today := now.Unix() / int64(day/time.Second)
+	today := w.Day.Number(now)
 	if today != w.at.Day && w.at.Bucket == (bucket.BucketID{}) { // a look may last longer than its day
 		w.at = place{Day: today}
 		clear(w.done)
@@ -121,7 +125,7 @@ func (w *Worker) step(ctx context.Context) (rest time.Duration, err error) {
 	if b == nil {
 		failed := w.failed
 		w.failed, w.at.Bucket = nil, bucket.BucketID{}
-		return look, failed
+		return w.pollInterval(), failed
 	}
 	if b.ID != w.at.Bucket {
 		w.at.Bucket, w.at.Next, w.missed = b.ID, nil, false

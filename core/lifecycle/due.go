@@ -13,8 +13,6 @@ import (
 	"granary/core/tag"
 )
 
-const day = 24 * time.Hour
-
 // UploadDays is after how many days without a new part an upload is abandoned, if no rule is about it.
 const UploadDays = 7
 
@@ -26,14 +24,9 @@ type Version struct {
 	Modified time.Time
 }
 
-// after returns the first midnight UTC that is later than some days after t.
-func after(t time.Time, days int) time.Time {
-	return t.UTC().Truncate(day).AddDate(0, 0, days+1) // a Duration ends at 292 years
-}
-
 // Expires returns when the current version of an object expires, and the id of the rule that says so; ok is
 // false if none does.
-func (r Rules) Expires(key string, v Version) (at time.Time, rule string, ok bool) {
+func (r Rules) Expires(day Day, key string, v Version) (at time.Time, rule string, ok bool) {
 	for i := range r {
 		one := &r[i]
 		if one.Disabled || one.Days == 0 && one.Date == 0 || !one.has(key, &v) {
@@ -41,7 +34,7 @@ func (r Rules) Expires(key string, v Version) (at time.Time, rule string, ok boo
 		}
 		when := time.Unix(one.Date, 0).UTC()
 		if one.Days > 0 {
-			when = after(v.Modified, one.Days)
+			when = day.after(v.Modified, one.Days)
 		}
 		if !ok || when.Before(at) {
 			at, rule, ok = when, one.ID, true
@@ -66,6 +59,7 @@ const (
 // Object judges the versions of one object at a time: first each by Add, the newest first, then Newest.
 type Object struct {
 	rules    Rules
+	day      Day
 	now      time.Time
 	key      string
 	newest   Version
@@ -74,8 +68,8 @@ type Object struct {
 }
 
 // Object begins to judge an object.
-func (r Rules) Object(now time.Time, key string) *Object {
-	return &Object{rules: r, now: now, key: key}
+func (r Rules) Object(day Day, now time.Time, key string) *Object {
+	return &Object{rules: r, day: day, now: now, key: key}
 }
 
 // Add adds the next version, and reports whether it is to go for good, because it was replaced long ago.
@@ -83,7 +77,7 @@ func (o *Object) Add(v Version) (gone bool) {
 	if o.count == 0 {
 		o.newest = v
 	} else {
-		gone = o.rules.noncurrent(o.now, o.key, &v, o.count-1, o.replaced)
+		gone = o.rules.noncurrent(o.day, o.now, o.key, &v, o.count-1, o.replaced)
 	}
 	o.count, o.replaced = o.count+1, v.Modified
 	return gone
@@ -94,7 +88,7 @@ func (o *Object) Newest() Fate {
 	if o.count == 0 {
 		return Stay
 	}
-	at, _, expires := o.rules.Expires(o.key, o.newest)
+	at, _, expires := o.rules.Expires(o.day, o.key, o.newest)
 	expired := expires && !o.now.Before(at)
 	switch {
 	case !o.newest.Marker && expired:
@@ -117,11 +111,12 @@ func (r Rules) dropsMarker(key string, v *Version) bool {
 
 // noncurrent reports whether a version is to go that was replaced at a time. newer counts the replaced ones
 // that are newer.
-func (r Rules) noncurrent(now time.Time, key string, v *Version, newer int, replaced time.Time) bool {
+func (r Rules) noncurrent(day Day, now time.Time, key string, v *Version, newer int,
+	replaced time.Time) bool {
 	for i := range r {
 		one := &r[i]
 		if !one.Disabled && one.NoncurrentDays > 0 && newer >= one.NoncurrentKept && one.has(key, v) &&
-			!now.Before(after(replaced, one.NoncurrentDays)) {
+			!now.Before(day.after(replaced, one.NoncurrentDays)) {
 			return true
 		}
 	}
@@ -130,16 +125,16 @@ func (r Rules) noncurrent(now time.Time, key string, v *Version, newer int, repl
 
 // DueUpload reports whether an upload is to be aborted now, which began at a time, and got its last part at
 // another. Where rules are about it, they count from its beginning.
-func (r Rules) DueUpload(now time.Time, key string, began, last time.Time) bool {
+func (r Rules) DueUpload(day Day, now time.Time, key string, began, last time.Time) bool {
 	ruled := false
 	for i := range r {
 		one := &r[i]
 		if one.Disabled || one.UploadDays == 0 || !one.has(key, &Version{}) {
 			continue
 		}
-		if ruled = true; !now.Before(after(began, one.UploadDays)) {
+		if ruled = true; !now.Before(day.after(began, one.UploadDays)) {
 			return true
 		}
 	}
-	return !ruled && !now.Before(after(last, UploadDays))
+	return !ruled && !now.Before(day.after(last, UploadDays))
 }

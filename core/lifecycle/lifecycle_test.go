@@ -53,7 +53,7 @@ func TestExpires(t *testing.T) {
 		{Rules{{ID: "r", Days: 1, Filter: Filter{SizeMax: 5}}}, "k", Version{Modified: at(1, 0), Size: 6},
 			time.Time{}, ""},
 	} {
-		when, rule, ok := tt.rules.Expires(tt.key, tt.v)
+		when, rule, ok := tt.rules.Expires(CalendarDay, tt.key, tt.v)
 		if !when.Equal(tt.want) || rule != tt.rule || ok != !tt.want.IsZero() {
 			t.Errorf("%+v: %s %+v: %v by %q, want %v", tt.rules, tt.key, tt.v, when, rule, tt.want)
 		}
@@ -95,7 +95,7 @@ func TestObject(t *testing.T) {
 		{Rule{Days: 1}, "", ""},
 	} {
 		var got []string
-		o := Rules{tt.rule}.Object(at(20, 0), "key")
+		o := Rules{tt.rule}.Object(CalendarDay, at(20, 0), "key")
 		for i, v := range strings.Fields(tt.versions) {
 			var date int
 			if _, err := fmt.Sscan(v[1:], &date); err != nil {
@@ -135,7 +135,8 @@ func TestDueUpload(t *testing.T) {
 		{Rules{{UploadDays: 2, Filter: logs}}, "a", 16, 19, false},
 		{Rules{{UploadDays: 30}, {UploadDays: 2, Filter: logs}}, "log/a", 16, 19, true},
 	} {
-		if got := tt.rules.DueUpload(at(20, 0), tt.key, at(tt.began, 12), at(tt.last, 12)); got != tt.want {
+		got := tt.rules.DueUpload(CalendarDay, at(20, 0), tt.key, at(tt.began, 12), at(tt.last, 12))
+		if got != tt.want {
 			t.Errorf("%v of %s, begun on %d, last part on %d: %v", tt.rules, tt.key, tt.began, tt.last, got)
 		}
 	}

@@ -112,7 +112,7 @@ func (r *Rule) check() error {
 		return fmt.Errorf("the ID has %d bytes, at most %d", len(r.ID), IDMax)
 	case r.Days == 0 && r.Date == 0 && !r.Markers && r.NoncurrentDays == 0 && r.UploadDays == 0:
 		return errors.New("it has no action")
-	case r.Date%int64(day/time.Second) != 0:
+	case r.Date%CalendarDay.seconds() != 0:
 		return errors.New("the Date must be at midnight UTC")
 	case r.Days != 0 && r.Date != 0 || r.Markers && (r.Days != 0 || r.Date != 0):
 		return errors.New("an Expiration has one of Days, Date and ExpiredObjectDeleteMarker")

@@ -28,6 +28,7 @@ import (
 	"granary/core/job"
 	"granary/core/k2v"
 	"granary/core/kv"
+	"granary/core/lifecycle"
 	"granary/core/membership"
 	"granary/core/migration/mover"
 	"granary/core/notify"
@@ -96,6 +97,8 @@ type Config struct {
 	BucketsMax int
 	// GC says when garbage is collected; zero: never.
 	GC table.GC
+	// LifecycleDay is the day that lifecycle rules count in. It must be the same on all nodes.
+	LifecycleDay lifecycle.Day
 	// RemoveDelay is how long a block stays after its last reference is gone; 0: as block.Config says.
 	RemoveDelay time.Duration
 	// RolledBack is called when peers have seen a newer state of the store. By then the store has a new
@@ -219,7 +222,8 @@ func (n *Node) compose(c Config) error {
 	n.registers = register.New(register.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.StampOf,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows.objects, Blocks: n.blocks,
-		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs})
+		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
+		LifecycleDay: c.LifecycleDay})
 	n.mover = mover.New(mover.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables,
 		Registers: n.registers, Blocks: n.blocks, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs})
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
@@ -231,7 +235,7 @@ func (n *Node) compose(c Config) error {
 		Objects: contents{n.objects, n.items}})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Buckets: n.buckets})
 	n.expiry = expiry.New(expiry.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
-		Topology: n.cluster, Jobs: n.jobs})
+		Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay})
 	n.notify = notify.New(notify.Config{Env: env, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region})
 	n.copier = copier.New(copier.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
@@ -241,7 +245,7 @@ func (n *Node) compose(c Config) error {
 	n.s3Config = s3.Config{Env: env, Objects: s3.Over(n.objects), Buckets: n.buckets, Region: c.Region,
 		SigV2: c.SigV2, Domain: c.Domains, SiteURL: c.SiteURL, Ready: n.Ready, Documents: documents,
 		Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax, Quotas: n.quotas,
-		Audit: c.Audit, Outbound: c.Outbound}
+		Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay}
 	n.s3 = s3.New(n.s3Config)
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, Objects: n.objects, S3: n.s3,
 		Domains: c.Sites, Rates: c.Rates, Audit: c.Audit})

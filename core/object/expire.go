@@ -126,7 +126,7 @@ func (w *walk) objects(r *table.Reader, from []byte) error {
 
 // object judges an object.
 func (w *walk) object(r *table.Reader, k Key, current version) error {
-	judged := w.b.Lifecycle.Object(w.now, string(k))
+	judged := w.b.Lifecycle.Object(w.s.lifecycleDay, w.now, string(k))
 	add := func(v version) {
 		tags, _ := tag.Parse(TaggingOf(v.Headers))
 		due := judged.Add(lifecycle.Version{Marker: v.State == marker, Size: v.Size, Tags: tags,
@@ -188,7 +188,7 @@ func (w *walk) uploads(r *table.Reader, from []byte) error {
 	var open *expiring
 	var began, last time.Time
 	end := func() {
-		if open != nil && w.b.Lifecycle.DueUpload(w.now, string(open.key), began, last) {
+		if open != nil && w.b.Lifecycle.DueUpload(w.s.lifecycleDay, w.now, string(open.key), began, last) {
 			w.due = append(w.due, *open)
 		}
 		open = nil

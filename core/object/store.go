@@ -15,6 +15,7 @@ import (
 	"granary/core/hlc"
 	"granary/core/job"
 	"granary/core/layout"
+	"granary/core/lifecycle"
 	"granary/core/migration"
 	"granary/core/quorum"
 	"granary/core/rpc"
@@ -46,6 +47,8 @@ type Config struct {
 	// BlockSize is the size of the blocks that new objects are cut into, in bytes, at most block.SizeMax; 0
 	// means that.
 	BlockSize int64
+	// LifecycleDay is the day that lifecycle rules count in.
+	LifecycleDay lifecycle.Day
 }
 
 // Store is one node's way to the objects of the cluster. Safe for concurrent use.
@@ -64,7 +67,8 @@ type Store struct {
 	releases *releases
 	lookUps  *lookUps
 
-	blockSize int64
+	blockSize    int64
+	lifecycleDay lifecycle.Day
 }
 
 // copiesMax is how many copies pass content through a node at once. They hold memory for reading while they
@@ -74,7 +78,8 @@ const copiesMax = 8
 // New returns a node's object store and registers what its replicas answer.
 func New(c Config) *Store {
 	s := &Store{env: c.Env, tables: c.Tables, rows: c.Rows, blocks: c.Blocks, clock: c.Clock, group: c.Group,
-		copies: fair.NewSemaphore(c.Env, copiesMax).Sparing(1), blockSize: c.BlockSize}
+		copies: fair.NewSemaphore(c.Env, copiesMax).Sparing(1), blockSize: c.BlockSize,
+		lifecycleDay: c.LifecycleDay}
 	if s.blockSize == 0 {
 		s.blockSize = block.SizeMax
 	}

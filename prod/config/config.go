@@ -23,6 +23,7 @@ type Config struct {
 	Reclaim  Reclaim
 	Log      Log
 	Audit    Audit
+	Dev      Dev
 	// Encryption is that of the data folder and the disks.
 	Encryption Encryption
 }
@@ -165,6 +166,12 @@ type Reclaim struct {
 	RequestMax time.Duration
 }
 
+// Dev has the settings that only a --dev store accepts.
+type Dev struct {
+	// LifecycleDay is the length of the days that lifecycle rules count.
+	LifecycleDay time.Duration
+}
+
 // Log shapes the log.
 type Log struct {
 	Level  string
@@ -211,5 +218,6 @@ func Default() Config {
 		Reclaim:  Reclaim{RequestMax: 12 * time.Hour},
 		Log:      Log{Level: "info", Format: "text"},
 		Audit:    Audit{SizeMax: 100 << 20, Keep: 10},
+		Dev:      Dev{LifecycleDay: 24 * time.Hour},
 	}
 }

@@ -76,6 +76,9 @@ func TestFaults(t *testing.T) {
 		{name: "reclaim", file: "[reclaim]\nrequest_max = \"1s\"\n", want: []string{
 			"FILE:2: reclaim.request_max: 1s: want 1m0s to 720h0m0s",
 		}},
+		{name: "lifecycle day", file: "[dev]\nlifecycle_day = \"1500ms\"\n", want: []string{
+			"FILE:2: dev.lifecycle_day: 1.5s: want whole seconds from 1s to 24h",
+		}},
 		{name: "console beside objects", env: []string{"GRANARY_ADMIN_CONSOLE_URL=https://a.example",
 			"GRANARY_ADMIN_S3_URL=https://a.example:443"}, want: []string{
 			"GRANARY_ADMIN_CONSOLE_URL: admin.console_url: https://a.example is also admin.s3_url; the " +

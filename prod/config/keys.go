@@ -44,6 +44,7 @@ var sections = []struct{ name, doc string }{
 	{"reclaim", "When the space of replaced, deleted and abandoned data is freed."},
 	{"log", "The log, on standard error."},
 	{"audit", "A line of JSON about each request of a client or an operator."},
+	{"dev", "Settings for tests, which only granary server --dev accepts."},
 	{"mail", "Mail, see docs/mail.md. Each listener takes as many connections as that of [s3]."},
 }
 
@@ -191,6 +192,10 @@ func (c *Config) keys() []key {
 			"Size at which the file gets the time into its name, and a new one begins."},
 		{"audit.keep", &c.Audit.Keep,
 			"How many of the older files are kept. 0: all."},
+
+		{"dev.lifecycle_day", &c.Dev.LifecycleDay,
+			"Length of a day in lifecycle rules, in whole seconds. Shorten it to watch\n" +
+				"objects expire. Uploads are aborted 7 such days after their last part."},
 	}, c.Mail.keys()...)
 }
 

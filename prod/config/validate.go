@@ -91,6 +91,7 @@ func (l *loader) validate() {
 	l.validateAudit(c.Audit)
 	l.validateMetadata(c.Metadata)
 	l.validateReclaim(c.Reclaim)
+	l.validateDev(c.Dev)
 	l.check("log.level", checkOneOf(c.Log.Level, "debug", "info", "warn", "error"))
 	l.check("log.format", checkOneOf(c.Log.Format, "text", "json"))
 }
@@ -162,6 +163,12 @@ func (l *loader) validateReclaim(r Reclaim) {
 	if d := r.RequestMax; d < requestLow || d > requestTop {
 		l.fault(l.where("reclaim.request_max"), "reclaim.request_max: %v: want %v to %v", d, requestLow,
 			requestTop)
+	}
+}
+
+func (l *loader) validateDev(d Dev) {
+	if day := d.LifecycleDay; day < time.Second || day > 24*time.Hour || day%time.Second != 0 {
+		l.fault(l.where("dev.lifecycle_day"), "dev.lifecycle_day: %v: want whole seconds from 1s to 24h", day)
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"granary/core/api/console"
 	"granary/core/auth"
 	"granary/core/fair"
+	"granary/core/lifecycle"
 	"granary/core/node"
 	"granary/core/object"
 	"granary/core/quorum"
@@ -125,6 +126,9 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	if d.opts.Dev || d.opts.FromDev {
 		kind = kindDev
 	}
+	if err := checkDevSettings(d.opts); err != nil {
+		return err
+	}
 	if d.folder, err = openFolder(c.Data.Folder, kind); err != nil {
 		return err
 	}
@@ -172,7 +176,8 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 		Audit: d.noted, Encrypted: d.folder.key != nil,
 		Rates:      fair.NewRates(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
 		BucketsMax: c.S3.BucketsMax, Outbound: outbound.New(), Program: d.program(), Restart: d.restarter(),
-		RolledBack: func(err error) { d.failed <- err }})
+		LifecycleDay: lifecycle.Day(c.Dev.LifecycleDay),
+		RolledBack:   func(err error) { d.failed <- err }})
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 	"granary/core/auth"
 	"granary/core/bucket"
 	"granary/core/fair"
+	"granary/core/lifecycle"
 	"granary/core/object"
 	"granary/core/outbound"
 	"granary/core/rt"
@@ -52,6 +53,8 @@ type Config struct {
 	Rates *fair.Rates
 	// BucketsMax is how many buckets a key may create; 0: any number.
 	BucketsMax int
+	// LifecycleDay is the day that lifecycle rules count in, for the header x-amz-expiration.
+	LifecycleDay lifecycle.Day
 	// Quotas admit what is stored; nil: everything is.
 	Quotas Quotas
 	// Audit takes an entry for each request; nil: nobody does.
@@ -84,6 +87,8 @@ type Handler struct {
 	quotas     Quotas
 	audit      audit.Sink
 	outbound   outbound.Client
+
+	lifecycleDay lifecycle.Day
 }
 
 // New returns a Handler. It panics if a required field is not set.
@@ -105,7 +110,7 @@ func New(c Config) *Handler {
 		downloads: fair.NewSemaphore(c.Env, downloadsMax).Sparing(downloadsMax / 4),
 		creating:  fair.NewSemaphore(c.Env, math.MaxInt64),
 		documents: c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas,
-		audit: c.Audit, outbound: c.Outbound,
+		audit: c.Audit, outbound: c.Outbound, lifecycleDay: c.LifecycleDay,
 	}
 	if h.ready == nil {
 		h.ready = func() error { return nil }

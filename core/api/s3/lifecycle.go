@@ -18,8 +18,8 @@ func (c *call) expiration(info *object.Info) {
 	if len(c.bucket.Lifecycle) == 0 || c.version != "" { // the rules tell it of the object as it is
 		return
 	}
-	at, rule, ok := c.bucket.Lifecycle.Expires(string(info.Key), lifecycle.Version{Size: info.Size,
-		Tags: tagsOf(info), Modified: info.Modified()})
+	at, rule, ok := c.bucket.Lifecycle.Expires(c.h.lifecycleDay, string(info.Key),
+		lifecycle.Version{Size: info.Size, Tags: tagsOf(info), Modified: info.Modified()})
 	if ok {
 		c.set("X-Amz-Expiration", `expiry-date="`+httpTime(at)+`", rule-id="`+url.QueryEscape(rule)+`"`)
 	}

@@ -1,0 +1,122 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/lifecycle"
+
+	"granary/bench/cluster"
+)
+
+const (
+	// shortDay is the lifecycle day of the story's store.
+	shortDay = 2 * time.Second
+	// lateMax is how long after its date a retention must have ended, or an expired object be deleted.
+	lateMax = 30 * time.Second
+)
+
+// expiryStory watches a retention end and an object expire. The store is new and is never restarted, like the
+// one that gets a user's first locked backup.
+func expiryStory(ctx context.Context, s *scene) {
+	s.chapter("Time passes: retention and lifecycle")
+	var c *cluster.Cluster
+	var core *minio.Core
+	started := s.step("a --dev store starts with a short lifecycle day", func() (err error) {
+		c, _, err = cluster.Dev(ctx, cluster.Options{Binary: s.binary,
+			Folder: filepath.Join(s.folder, "expiry"),
+			Env:    []string{"GRANARY_DEV_LIFECYCLE_DAY=" + shortDay.String()}})
+		if err == nil {
+			core, err = c.Client(0)
+		}
+		return err
+	})
+	if c != nil {
+		defer c.Close()
+	}
+	if !started {
+		return
+	}
+	s.step("a COMPLIANCE retention protects a version until its date, and then ends",
+		func() error { return watchRetention(ctx, core.Client) })
+	s.step("a lifecycle rule deletes an object at the announced time, and keeps others",
+		func() error { return watchExpiration(ctx, core.Client) })
+}
+
+func watchRetention(ctx context.Context, client *minio.Client) error {
+	const bucket, key = "locked", "backup"
+	if err := client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{ObjectLocking: true}); err != nil {
+		return err
+	}
+	until := time.Now().Add(4 * time.Second).Truncate(time.Second)
+	put, err := client.PutObject(ctx, bucket, key, strings.NewReader("data"), 4,
+		minio.PutObjectOptions{Mode: minio.Compliance, RetainUntilDate: until, SendContentMd5: true})
+	if err != nil {
+		return err
+	}
+	return awaitDeletion(ctx, until, func() (bool, error) {
+		err := client.RemoveObject(ctx, bucket, key, minio.RemoveObjectOptions{VersionID: put.VersionID})
+		if minio.ToErrorResponse(err).Code == "AccessDenied" {
+			return false, nil
+		}
+		return err == nil, err
+	})
+}
+
+func watchExpiration(ctx context.Context, client *minio.Client) error {
+	const bucket, expiring, kept = "expiring", "log/today", "photo"
+	if err := client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
+		return err
+	}
+	rule := lifecycle.Rule{ID: "logs", Status: "Enabled", RuleFilter: lifecycle.Filter{Prefix: "log/"},
+		Expiration: lifecycle.Expiration{Days: 1}}
+	err := client.SetBucketLifecycle(ctx, bucket, &lifecycle.Configuration{Rules: []lifecycle.Rule{rule}})
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	var put minio.UploadInfo
+	for _, key := range []string{kept, expiring} {
+		put, err = client.PutObject(ctx, bucket, key, strings.NewReader("data"), 4, minio.PutObjectOptions{})
+		if err != nil {
+			return err
+		}
+	}
+	if at := put.Expiration; at.Before(began.Add(shortDay)) || time.Until(at) > 2*shortDay {
+		return fmt.Errorf("x-amz-expiration of an object written at %v is %v", began, at)
+	}
+	err = awaitDeletion(ctx, put.Expiration, func() (bool, error) {
+		_, err := client.StatObject(ctx, bucket, expiring, minio.StatObjectOptions{})
+		if minio.ToErrorResponse(err).Code == "NoSuchKey" {
+			return true, nil
+		}
+		return false, err
+	})
+	if err == nil {
+		_, err = client.StatObject(ctx, bucket, kept, minio.StatObjectOptions{})
+	}
+	return err
+}
+
+// awaitDeletion polls until deleted reports true, which must happen between date and lateMax after it.
+func awaitDeletion(ctx context.Context, date time.Time, deleted func() (bool, error)) error {
+	for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+		gone, err := deleted()
+		switch late := time.Since(date); {
+		case err != nil:
+			return err
+		case gone && late < 0:
+			return fmt.Errorf("deleted %v before its date", -late)
+		case gone:
+			return nil
+		case late > lateMax:
+			return errors.New("not deleted " + lateMax.String() + " after its date")
+		}
+	}
+	return ctx.Err()
+}

@@ -1,0 +1,16 @@
+package daemon
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestShortDayNeedsDev(t *testing.T) {
+	opts := options(t.TempDir())
+	opts.Dev, opts.Config.Peers.Listen, opts.Config.Dev.LifecycleDay = false, "127.0.0.1:0", time.Second
+	_, err := Start(t.Context(), opts)
+	if err == nil || !strings.Contains(err.Error(), "dev.lifecycle_day") {
+		t.Errorf("a cluster node with a day of one second: %v", err)
+	}
+}
