@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"granary/core/hlc"
 	"granary/core/kv"
@@ -65,8 +64,8 @@ func (x *session) flush(ctx context.Context) error {
 		return nil
 	})
 	if err == nil && x.marks != nil {
-		differ := slices.Clone(x.toOffer[onlyHere:])
-		if x.toOffer, err = x.r.rows.Mirror(ctx, x.toOffer, x.marks); err == nil {
+		missing, differ := x.toOffer[:onlyHere], x.toOffer[onlyHere:]
+		if x.toOffer, err = x.r.rows.Mirror(ctx, missing, differ, x.marks); err == nil {
 			err = x.pull(ctx, differ) // what was hidden by rows that went
 		}
 	}

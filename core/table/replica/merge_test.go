@@ -210,7 +210,7 @@ func TestMirror(t *testing.T) {
 		v := &voter{t: t, tab: Register(&Registry{}, def), w: newWriter()}
 		v.apply(mark{Stamp: uint64(tt.head)}, false)
 		tx := &Tx{Reader: *NewReader(v.w, markPK), w: v.w}
-		left, err := v.tab.mirror(tx, tx.KeyOf(def.ID, []byte("k")), watermark)
+		left, err := v.tab.mirror(tx, tx.KeyOf(def.ID, []byte("k")), watermark, false)
 		_, there, e := v.tab.Get(&tx.Reader, []byte("k"))
 		if err != nil || e != nil || left != tt.left || there != left {
 			t.Errorf("%s: left %v, there %v; %v, %v", name, left, there, err, e)

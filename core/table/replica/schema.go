@@ -181,7 +181,7 @@ type Schema interface {
 	checkStamp(clock *hlc.Clock, row []byte) error
 	drop(tx *Tx, key, stored []byte) error
 	collect(tx *Tx, key []byte) error
-	mirror(tx *Tx, key []byte, mark hlc.Stamp) (left bool, err error)
+	mirror(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (left bool, err error)
 	digestOf(key, stored []byte) merkle.Digest
 	verify(r *Reader, at Address, stored []byte) error
 }

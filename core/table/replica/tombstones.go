@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"slices"
 
 	"granary/core/hlc"
 	"granary/core/kv"
@@ -111,16 +112,28 @@ func (t *Table[T]) collect(tx *Tx, key []byte) error {
 	return t.def.OnCollect(tx, t.at(key), v)
 }
 
-// mirror implements Schema. It removes what a row says up to a GC watermark, since the replica that this node
-// copies lacks that. left is whether there is more in it. A change after the watermark of an older object is
-// more: that replica does not have it yet.
-func (t *Table[T]) mirror(tx *Tx, key []byte, mark hlc.Stamp) (left bool, err error) {
+// mirror implements Schema. It removes the part of a row up to the GC watermark of the replica that this node
+// copies, and reports whether anything is left. atSource is true if that replica has a different row under
+// the same key, which has been merged here already; otherwise it has no such row.
+func (t *Table[T]) mirror(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (left bool, err error) {
 	v, err := t.open(tx.w.Get(key))
 	if err != nil {
 		return true, AtKey(key, err)
 	}
-	if !t.cut && t.Conditional() && t.stateOf(v).Head.Stamp > mark {
+	own, err := tx.GCState()
+	switch {
+	case err != nil:
+		return true, err
+	case own.Watermark >= mark:
+		// This replica took part in the same GC round, so it has seen every deletion up to the mark. It may
+		// be serving reads for the previous layout, and must not lose the row even for a moment.
 		return true, nil
+	case t.cut && atSource:
+		// The merge has already dropped the parts that the source knows to be superseded. The old parts
+		// that remain may be live there, and Def.Above would mark them as deleted for all replicas.
+		return true, nil
+	case !t.cut && t.Conditional() && t.stateOf(v).Head.Stamp > mark:
+		return true, nil // a recent change of an old row, which the source has not received yet
 	}
 	above, left := t.def.Above(v, mark)
 	switch {
@@ -132,23 +145,25 @@ func (t *Table[T]) mirror(tx *Tx, key []byte, mark hlc.Stamp) (left bool, err er
 	return true, nil
 }
 
-// Mirror removes those of some rows that are gone by the watermarks of a replica which lacks them. It returns
-// the keys of the others.
-func (s *Store) Mirror(ctx context.Context, keys [][]byte, marks map[layout.Prefix]hlc.Stamp) (
-	left [][]byte, err error) {
+// Mirror removes local rows that were deleted and collected at the replica that this node copies, according
+// to the GC watermarks of that replica. The source has no rows under the keys in missing, and different ones
+// under those in differing. Mirror returns the keys of the rows that remain.
+func (s *Store) Mirror(ctx context.Context, missing, differing [][]byte,
+	marks map[layout.Prefix]hlc.Stamp) (left [][]byte, err error) {
+	keys := slices.Concat(missing, differing)
 	if len(keys) == 0 {
 		return nil, nil
 	}
 	err = s.Change(ctx, func(rows func([]byte) *Tx) error {
 		left = left[:0]
-		for _, key := range keys {
+		for i, key := range keys {
 			tab, at, err := s.registry.Locate(key)
 			if err != nil {
 				return err
 			}
 			tx, more := rows(at.PK), true
 			if mark := marks[rowkey.Prefix(key)]; mark > 0 && tab.Ages() && tx.w.Get(key) != nil {
-				if more, err = tab.mirror(tx, key, mark); err != nil {
+				if more, err = tab.mirror(tx, key, mark, i >= len(missing)); err != nil {
 					return err
 				}
 				s.env.Sometimes("a row went that is gone elsewhere", !more)

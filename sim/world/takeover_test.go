@@ -1,0 +1,63 @@
+package world
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	k2v "granary/core/api/k2v/client"
+	"granary/core/layout"
+	"granary/core/migration"
+	"granary/core/node"
+	"granary/core/table/replica"
+	"granary/core/table/rowkey"
+)
+
+// TestTakeOverKeepsOldItemValues: a node copies a replica that has missed the newest value of a K2V item. An
+// older sibling, which is below the GC watermark and live on both, must survive. That holds for a node that
+// took part in the last GC round, and for one whose watermark is behind that of the source.
+func TestTakeOverKeepsOldItemValues(t *testing.T) {
+	for _, watermarkBehind := range []bool{false, true} {
+		f := newCollecting(t, "")
+		f.insert(0, "sk", "", k2v.Value("old"))
+		f.insert(0, "deleted", f.insert(0, "deleted", "", k2v.Value("x")), nil) // causes a GC round
+		f.collectedBut(1)
+		target, source := f.Machines[0], f.Machines[2]
+		f.Crash(source)
+		f.insert(0, "sk", "", k2v.Value("new"))
+		f.opts.Resting = true
+		for _, m := range f.Machines[:2] { // drops the hints, which would bring the new value to the source
+			f.Crash(m)
+		}
+		for _, m := range f.Machines {
+			f.Start(m)
+		}
+		f.mustRun(t, 10*time.Second)
+		pk, _ := f.copies(target)
+		f.do("take over", func(ctx context.Context) error {
+			return f.On(ctx, target, func(ctx context.Context, n *node.Node) error {
+				err := n.Tables().ChangeGCStates(ctx, 1, []layout.Prefix{layout.PrefixOf(pk)},
+					func(s *replica.GCState) error {
+						if watermarkBehind {
+							s.Watermark, s.Purged, s.Waiting = 0, 0, 0
+						}
+						return nil
+					})
+				if err != nil {
+					return err
+				}
+				done, err := n.Tables().TakeOver(ctx, source.ID, []rowkey.Range{rowkey.Under(0, 0xffff)},
+					migration.Source{}, func(context.Context, int) error { return nil })
+				if err == nil && done.Sent == 0 {
+					err = fmt.Errorf("the replicas did not differ: %+v", done)
+				}
+				return err
+			})
+		})
+		if got := f.reads("sk"); strings.Count(got, `"old"`) != 1 || strings.Count(got, `"new"`) != 1 {
+			t.Errorf("watermark behind: %v: reads show %s, want both values", watermarkBehind, got)
+		}
+	}
+}
