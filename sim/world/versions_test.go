@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/bucket"
 	"granary/core/goldentest"
 )
 
@@ -107,4 +108,22 @@ func TestVersionsOfS3(t *testing.T) {
 	v.ask("DELETE", k, "")
 	v.ask("GET", "/photos?versions", "")
 	goldentest.Check(t, "testdata/versions.txt", v.b.String())
+}
+
+// TestVersionIDFromStaleNode: a node that has not yet learned that versioning is enabled still returns the id
+// of the version that its write created.
+func TestVersionIDFromStaleNode(t *testing.T) {
+	w, c := newBucket(t, 9)
+	w.mustRun(t, 5*time.Second)
+	stale := w.Machines[2]
+	c.ok(w.Net.Model().Isolate(stale.Name))
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	c.ok(w.Net.Model().Rejoin(stale.Name))
+	c.at = 2
+	put := c.expect(200, "PUT", "/photos/cat", []byte("meow")).Header().Get("X-Amz-Version-Id")
+	c.at = 0
+	got := c.expect(200, "GET", "/photos/cat", nil).Header().Get("X-Amz-Version-Id")
+	if put != got || got == "" {
+		t.Errorf("the PUT returned version id %q, a GET %q", put, got)
+	}
 }

@@ -85,8 +85,8 @@ func (c *call) copyFrom() (src object.CopySource, use bucket.Use, err error) {
 		if k.verdictOf(&info) != 0 {
 			return refuse("PreconditionFailed", "")
 		}
-		if from.Versioning != bucket.Unversioned {
-			c.set("X-Amz-Copy-Source-Version-Id", cmp.Or(info.VersionName, object.NullVersion))
+		if id := versionIDOf(&from, info.VersionName); id != "" {
+			c.set("X-Amz-Copy-Source-Version-Id", id)
 		}
 		return c.seen(&from, action, &info, judged)
 	}

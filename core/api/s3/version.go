@@ -37,15 +37,21 @@ func (c *call) takeVersion() error {
 	return nil
 }
 
-// tellVersion sends the id of a version, if the bucket has versions.
+// tellVersion sends the id of a version, if it has one.
 func (c *call) tellVersion(name string) {
-	if c.bucket.Versioning == bucket.Unversioned {
-		return
+	if id := versionIDOf(&c.bucket, name); id != "" {
+		c.set("X-Amz-Version-Id", id)
 	}
-	if name == "" {
-		name = object.NullVersion
+}
+
+// versionIDOf returns the id under which clients know a version, or "" for an object in a bucket that never
+// had versioning. The name of the version takes precedence over the bucket's settings, because this node's
+// copy of those may be some seconds older than the ones by which the replicas accepted the write.
+func versionIDOf(b *bucket.Bucket, name string) string {
+	if name == "" && b.Versioning != bucket.Unversioned {
+		return object.NullVersion
 	}
-	c.set("X-Amz-Version-Id", name)
+	return name
 }
 
 // tellMarker sends what an error says of a delete marker.
