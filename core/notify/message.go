@@ -76,7 +76,7 @@ func recordOf(region, bucketName string, c *object.Change) (r record) {
 	r.S3.Bucket.Name, r.S3.Bucket.ARN = bucketName, "arn:aws:s3:::"+bucketName
 	o := &r.S3.Object
 	o.Key = strings.ReplaceAll(url.QueryEscape(string(c.Key)), "%2F", "/")
-	o.Version, o.ETag, o.Sequencer = c.Version, c.ETag, fmt.Sprintf("%X", c.Order)
+	o.Version, o.ETag, o.Sequencer = c.Version, c.ETag, fmt.Sprintf("%X", c.Sequence)
 	if c.ETag != "" {
 		o.Size = &c.Size
 	}

@@ -18,9 +18,9 @@ func TestMessage(t *testing.T) {
 	b := &bucket.Bucket{Name: "photos", Notification: &bucket.Notification{Events: []string{"*"}}}
 	body, n, err := message("north", b, []object.Change{
 		{Key: "a b/ü", Kind: object.Created, Version: "v1", ETag: "0123", At: at,
-			Order: bytes.Repeat([]byte{10}, 24)},
+			Sequence: bytes.Repeat([]byte{10}, 32)},
 		{Key: "a b/ü", Kind: object.MarkerCreated, Version: "v2", At: at,
-			Order: bytes.Repeat([]byte{11}, 24)},
+			Sequence: bytes.Repeat([]byte{11}, 32)},
 	})
 	if err != nil || n != 2 {
 		t.Fatal(n, err)

@@ -16,6 +16,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"granary/core/bucket"
@@ -45,6 +46,10 @@ const (
 	pagesMax = 16
 	// rewindEvery is the least time between two reads from the start, for changes that came late.
 	rewindEvery = time.Minute
+	// settleTime is how long the creation of a version is held back, in case a retry of its write gives it
+	// another id. Changes older than settledAge are past any retry, and are not held back.
+	settleTime = time.Second
+	settledAge = 2 * time.Minute
 	// answerMax is how much is read of an answer, in bytes, so that its connection can be used again.
 	answerMax = 4 << 10
 )
@@ -62,6 +67,8 @@ type Objects interface {
 		next []byte, err error)
 	// Take says that a consumer is done with changes.
 	Take(context.Context, bucket.BucketID, bucket.Consumer, []object.Change) error
+	// MarkPublished records that the version ids of provisional changes are about to be sent.
+	MarkPublished(context.Context, bucket.BucketID, bucket.Consumer, []object.Change) error
 	// Waiting counts what a consumer has not taken.
 	Waiting(context.Context, bucket.BucketID, bucket.Consumer) (int64, error)
 }
@@ -215,11 +222,11 @@ func (w *Worker) drain(ctx context.Context, h *hook, p *progress) error {
 	}
 	told, more := 0, true
 	for more && told < pagesMax {
-		page, next, err := w.Objects.Changes(ctx, b.ID, bucket.Notifier, p.from)
-		if err != nil {
+		var page []object.Change
+		if page, more, err = w.readSettled(ctx, b.ID, p.from); err != nil {
 			return err
 		}
-		if more = next != nil; len(page) == 0 {
+		if len(page) == 0 {
 			break
 		}
 		p.oldest = page[0].At
@@ -239,6 +246,32 @@ func (w *Worker) drain(ctx context.Context, h *hook, p *progress) error {
 		p.from, p.rewind = nil, now+rewindEvery
 	}
 	return nil
+}
+
+// readSettled returns the next page of changes, and whether more follow. If the page has recent provisional
+// changes, it is read again after settleTime, and ends before the first one that has appeared since. So the
+// webhook does not normally see the version id of an attempt that is being retried.
+func (w *Worker) readSettled(ctx context.Context, b bucket.BucketID, from []byte) (page []object.Change,
+	more bool, err error) {
+	settled, old := map[string]bool{}, w.Env.Wall().Add(-settledAge)
+	unsettled := func(c object.Change) bool {
+		return c.Provisional && c.At.After(old) && !settled[string(c.Order)]
+	}
+	page, next, err := w.Objects.Changes(ctx, b, bucket.Notifier, from)
+	if err != nil || !slices.ContainsFunc(page, unsettled) {
+		return page, next != nil, err
+	}
+	for _, c := range page {
+		settled[string(c.Order)] = true
+	}
+	if err := w.Env.Sleep(ctx, settleTime); err != nil {
+		return nil, false, err
+	}
+	page, next, err = w.Objects.Changes(ctx, b, bucket.Notifier, from)
+	if i := slices.IndexFunc(page, unsettled); i >= 0 {
+		return page[:i], true, err
+	}
+	return page, next != nil, err
 }
 
 // drop takes changes without telling the webhook.
@@ -271,6 +304,9 @@ func (w *Worker) tell(ctx context.Context, b *bucket.Bucket, page []object.Chang
 		return err
 	}
 	defer w.tasks.Release(1)
+	if err := w.Objects.MarkPublished(ctx, b.ID, bucket.Notifier, page); err != nil {
+		return err
+	}
 	for len(page) > 0 {
 		if err := w.job.Wait(ctx); err != nil {
 			return err

@@ -37,6 +37,7 @@ type town struct {
 	feed    map[bucket.BucketID][]object.Change
 	many    int64 // more changes that wait than feed has
 	hooks   map[string]*receiver
+	marked  []object.Key // of the provisional changes that were marked as published
 }
 
 // receiver is a webhook.
@@ -126,7 +127,7 @@ func (w *town) change(b bucket.BucketID, kind object.ChangeKind, key string) {
 	n := len(w.feed[b]) + 1
 	order := binary.BigEndian.AppendUint64(make([]byte, 0, 24), uint64(n))
 	w.feed[b] = append(w.feed[b], object.Change{Key: object.Key(key), Kind: kind, At: w.nodes[1].Wall(),
-		Order: append(order, make([]byte, 16)...)})
+		Order: append(order, make([]byte, 16)...), Sequence: order})
 }
 
 func (w *town) Changes(_ context.Context, b bucket.BucketID, c bucket.Consumer, from []byte) (
@@ -146,6 +147,16 @@ func (w *town) Changes(_ context.Context, b bucket.BucketID, c bucket.Consumer, 
 func (w *town) Take(_ context.Context, b bucket.BucketID, c bucket.Consumer, page []object.Change) error {
 	for _, one := range page {
 		w.feed[b][binary.BigEndian.Uint64(one.Order)-1].Kind = 0
+	}
+	return nil
+}
+
+func (w *town) MarkPublished(_ context.Context, _ bucket.BucketID, _ bucket.Consumer,
+	page []object.Change) error {
+	for _, one := range page {
+		if one.Provisional {
+			w.marked = append(w.marked, one.Key)
+		}
 	}
 	return nil
 }
@@ -225,6 +236,26 @@ func TestLate(t *testing.T) {
 	w.feed[photos][0].Kind = object.Created
 	w.run(2 * rewindEvery)
 	w.expect("photos", "b.jpg Created:Put", "a.jpg Created:Put")
+}
+
+// TestRetriedWriteIsHeldBack: the first attempt of a write is not published if its retry follows within
+// settleTime, wherever the attempt falls between two polls. The retry is marked as published, and sent.
+func TestRetriedWriteIsHeldBack(t *testing.T) {
+	w := newTown(t)
+	w.run(findEvery)
+	for range 4 {
+		w.change(photos, object.Created, "first.jpg")
+		first := len(w.feed[photos]) - 1
+		w.feed[photos][first].Provisional = true
+		w.run(settleTime - time.Millisecond)
+		w.change(photos, object.Created, "retry.jpg")
+		w.feed[photos][first].Kind, w.feed[photos][first+1].Provisional = 0, true
+		w.run(4*look + look/4)
+		w.expect("photos", "retry.jpg Created:Put")
+	}
+	if want := slices.Repeat([]object.Key{"retry.jpg"}, 4); !slices.Equal(w.marked, want) {
+		t.Errorf("marked as published: %q, want %q", w.marked, want)
+	}
 }
 
 // TestCrash: a node stops after the webhook has taken a message, and before it says so. The next node tells

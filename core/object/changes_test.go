@@ -1,13 +1,17 @@
 package object
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"granary/core/bucket"
+	"granary/core/hlc"
 	"granary/core/table"
 )
 
@@ -155,5 +159,91 @@ func TestLastChange(t *testing.T) {
 	}
 	if got := c.nodes[0].changes(bucket.Notifier); !strings.HasPrefix(got, "put a 0 put a 0 parts a 0") {
 		t.Errorf("%s", got)
+	}
+}
+
+// feed returns the changes that the notifier has not taken.
+func (n *testNode) feed() (page []Change) {
+	n.c.t.Helper()
+	n.must(func(ctx context.Context, s *Store) (err error) {
+		page, _, err = s.Changes(ctx, testBucket, bucket.Notifier, nil)
+		return err
+	})
+	return page
+}
+
+// TestSequenceIgnoresArrivalOrder: replicas receive the states of a key in different orders. Sorted by their
+// sequence, the changes still have the order of the states, and no change has two places.
+func TestSequenceIgnoresArrivalOrder(t *testing.T) {
+	c := newTestCluster(t, 8, 1<<20)
+	c.setBucket(bucket.Unversioned, bucket.Notifier)
+	states := []version{{ID: VersionID{1}, Stamp: 10},
+		{ID: VersionID{2}, Stamp: 50, Chain: table.Chain{Root: table.Ballot{Stamp: 10, ID: VersionID{1}}}},
+		{ID: VersionID{3}, Stamp: 20}, {ID: VersionID{4}, Stamp: 30}}
+	for i, arrivals := range [][]int{{0, 1, 2}, {0, 2, 3, 1}, {3, 2, 1, 0}} {
+		for _, n := range arrivals {
+			v := states[n]
+			v.State, v.ETag = complete, newETag(fmt.Sprint("state", n))
+			c.nodes[i].merge("a", v, nil)
+		}
+	}
+	c.run(5 * time.Minute)
+	page := c.nodes[0].feed()
+	slices.SortFunc(page, func(a, b Change) int { return bytes.Compare(a.Sequence, b.Sequence) })
+	var got []string
+	for _, one := range slices.CompactFunc(page, func(a, b Change) bool {
+		return bytes.Equal(a.Sequence, b.Sequence)
+	}) {
+		got = append(got, one.ETag)
+	}
+	if want := []string{"state0", "state1", "state2", "state3"}; !slices.Equal(got, want) {
+		t.Errorf("changes by sequence: %q, want %q", got, want)
+	}
+}
+
+// TestRetractedVersion: a retry gives a version another id. The first id vanishes from the feed. If the
+// consumer has begun to publish it, before the retry or after, the feed reports its deletion instead.
+func TestRetractedVersion(t *testing.T) {
+	for _, published := range []string{"never", "before the retry", "after the retry"} {
+		c := newTestCluster(t, 9, 1<<20)
+		c.setBucket(bucket.Versioned, bucket.Notifier)
+		a, tried := c.nodes[0], &restamped{}
+		attempt := func() (name string) {
+			a.must(func(ctx context.Context, s *Store) error {
+				_, err := s.tables.WriteOne(ctx, table.Write{PK: pkOf(testBucket), Items: []table.Item{{
+					Voted: func(stamp hlc.Stamp) ([]table.Row, error) {
+						v := version{ID: VersionID{1}, Stamp: stamp, State: marker, Kept: bucket.Versioned}
+						name = v.name()
+						return tried.rows(s, "a", v)
+					}}}})
+				return err
+			})
+			return name
+		}
+		first := attempt()
+		page := a.feed()
+		publish := func(when string) {
+			if when == published {
+				a.must(func(ctx context.Context, s *Store) error {
+					return s.MarkPublished(ctx, testBucket, bucket.Notifier, page)
+				})
+			}
+		}
+		publish("before the retry")
+		second := attempt()
+		publish("after the retry")
+		want := map[string]ChangeKind{second: MarkerCreated}
+		if published != "never" {
+			want[first] = VersionDeleted
+		}
+		got := map[string]ChangeKind{}
+		for _, one := range a.feed() {
+			if got[one.Version] = one.Kind; bytes.Compare(one.Sequence, page[0].Sequence) <= 0 {
+				t.Errorf("published %s: %+v does not follow the first attempt", published, one)
+			}
+		}
+		if !maps.Equal(got, want) {
+			t.Errorf("published %s: the feed has %v, want %v", published, got, want)
+		}
 	}
 }
