@@ -5,13 +5,14 @@ BIN := bin
 SEEDS ?= 500
 MAIL_SEEDS ?= 100
 SHARD ?= 1/1
+FIRST ?= -1
 KILLS ?= $(or $(N),50)
 ARCHS ?= amd64 arm64
 PUBLISH := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) build -trimpath
 PACKAGE := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) run -trimpath ./prod/package
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
 
-.PHONY: run test check vulnerabilities sim mutants e2e bench hostile clients figures latency latency-real \
+.PHONY: run test check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients figures latency latency-real \
 	test-failpoints crash fuzz release reproducible package check-package check-console console-speed
 
 run: ## a store on this machine, S3 on 127.0.0.1:3900
@@ -42,9 +43,20 @@ vulnerabilities:
 		$(BIN)/govulncheck $(DB) -mode binary $(BIN)/granary; \
 	else echo "not checked for known vulnerabilities: the database is out of reach; GOVULNDB may name a copy"; fi
 
-sim: ## a campaign of simulated clusters under faults
-	$(GO) run ./sim/cmd/sim -corpus sim/corpus -rare -out $(BIN)/failures -first 1 -seeds $(SEEDS) -shard $(SHARD)
-	$(GO) run ./sim/cmd/sim -mail -rare -out $(BIN)/failures/mail -first 1 -seeds $(MAIL_SEEDS)
+SIM := $(GO) run ./sim/cmd/sim -out $(BIN)/failures
+MAIL_SIM := $(GO) run ./sim/cmd/sim -mail -out $(BIN)/failures/mail
+
+sim: ## simulated clusters under faults, from a random seed on, or from FIRST
+	$(SIM) -first $(FIRST) -seeds $(SEEDS) -shard $(SHARD)
+	$(MAIL_SIM) -first $(FIRST) -seeds $(MAIL_SEEDS) -shard $(SHARD)
+
+sim-fixed: ## the plans that once failed, and fixed seeds that must reach every rare state
+	$(SIM) -corpus sim/corpus -rare -list sim/seeds/store.txt
+	$(MAIL_SIM) -rare -list sim/seeds/mail.txt
+
+sim-cover: ## choose the seeds of sim-fixed again, from a new campaign
+	$(SIM) -rare -first $(FIRST) -seeds $(SEEDS) -cover sim/seeds/store.txt
+	$(MAIL_SIM) -rare -first $(FIRST) -seeds $(MAIL_SEEDS) -cover sim/seeds/mail.txt
 
 e2e: ## real processes, driven by real clients, with one being killed
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary

@@ -20,11 +20,14 @@ type Total struct {
 	Hashes    map[uint64]bool
 	Unknown   int
 	Mail      bool // the seeds are those of mail
+
+	reachedBy map[uint64][]string // rare states and kinds of faults, by seed
 }
 
 // NewTotal returns an empty total.
 func NewTotal() *Total {
-	return &Total{Faults: map[fault.Kind]int{}, Sometimes: map[string]int{}, Hashes: map[uint64]bool{}}
+	return &Total{Faults: map[fault.Kind]int{}, Sometimes: map[string]int{}, Hashes: map[uint64]bool{},
+		reachedBy: map[uint64][]string{}}
 }
 
 // Add adds a result.
@@ -36,6 +39,7 @@ func (t *Total) Add(r *Result) {
 	t.Virtual += r.Virtual
 	t.Unknown += r.Unknown
 	t.Hashes[r.Hash] = true
+	t.reachedBy[r.Seed] = r.reached()
 	for k, n := range r.Faults {
 		t.Faults[k] += n
 	}

@@ -14,7 +14,7 @@ import (
 	"granary/sim/sched"
 )
 
-// seeds is the number of simulations in the tests. make sim runs hundreds, and requires every rare state.
+// seeds is the number of simulations in the tests. make sim runs hundreds.
 const seeds = 10
 
 // TestSeeds runs whole clusters under faults. No checker may find a violation, and a seed that is run again

@@ -9,8 +9,8 @@ import (
 	"granary/sim/fault"
 )
 
-// Rare lists the rare states that the standard seeds must reach. The code names them by env.Sometimes. If a
-// change disables a fault, or makes a protocol step unreachable, it shows here first.
+// Rare lists the rare states that the seeds in sim/seeds must reach. The code names them by env.Sometimes.
+// If a change disables a fault, or makes a protocol step unreachable, it shows here first.
 var Rare = []string{
 	"a block's lanes failed it",
 	"a layout was applied under faults",
@@ -65,7 +65,7 @@ var Rare = []string{
 	"write retried with a higher stamp",
 }
 
-// RareInMail is Rare for the standard seeds of mail. It lacks states that too few of them reach.
+// RareInMail is Rare for the seeds of mail. It lacks states that too few of them reach.
 var RareInMail = []string{
 	"a conditional change of flags was refused",
 	"a mail server crashed at a request",
@@ -102,12 +102,15 @@ func (t *Total) Reached() string {
 	return b.String()
 }
 
+// faultGoal is the name of a kind of fault among the rare states.
+func faultGoal(k fault.Kind) string { return "fault " + string(k) }
+
 // Missing lists the states of Rare that were never reached, and the kinds of faults that never happened.
 // For mail it lists those of RareInMail.
 func (t *Total) Missing() (names []string) {
 	for _, f := range fault.Kinds() {
 		if t.Faults[f.Kind] == 0 && !t.Mail {
-			names = append(names, "fault "+string(f.Kind))
+			names = append(names, faultGoal(f.Kind))
 		}
 	}
 	for _, name := range t.rare() {

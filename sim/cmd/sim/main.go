@@ -2,7 +2,9 @@
 //
 //	sim -seed N              replays one seed, and ends with its trace hash
 //	sim -plan FILE           replays a plan
-//	sim -first F -seeds N    runs N seeds from F on; exits with 1 if any fails
+//	sim -seeds N             runs N seeds from a random start; exits with 1 if any fails
+//	sim -first F -seeds N    runs N seeds from F on
+//	sim -list FILE           runs the seeds in a file
 //	sim -shard 2/8 …         the second of eight parts of a campaign
 //	sim -items …             runs only the clients of K2V items
 //	sim -mail …              runs mail servers and their clients
@@ -12,7 +14,7 @@
 // the plan, the nodes' log, porcupine's picture, a space-time diagram of the messages, and a trace.
 //
 // A campaign runs the plans of -corpus first. With -rare it fails if it never reaches one of the rare states
-// on the list.
+// on the list. With -cover FILE it writes a small subset of its seeds that reaches them all, for -list.
 //
 // A seed and a commit determine a run exactly: it has the same hash on every machine.
 package main
@@ -34,28 +36,32 @@ import (
 
 // flags are the command line.
 type flags struct {
-	seed         int64
-	plan, shard  string
-	first, seeds uint64
-	verbose      bool
-	shrink       bool
-	runs         int
-	out, corpus  string
-	rare         bool
-	mutant       string
-	workers      int
-	calm, items  bool
-	resting      bool
-	versions     bool
-	locks, mail  bool
-	collect      bool
-	always       string
+	seed        int64
+	plan, shard string
+	first       int64
+	seeds       uint64
+	list, cover string
+	verbose     bool
+	shrink      bool
+	runs        int
+	out, corpus string
+	rare        bool
+	mutant      string
+	workers     int
+	calm, items bool
+	resting     bool
+	versions    bool
+	locks, mail bool
+	collect     bool
+	always      string
 }
 
 func parse() (f flags) {
 	flag.Int64Var(&f.seed, "seed", -1, "replay this seed")
 	flag.StringVar(&f.plan, "plan", "", "replay the plan in this file")
-	flag.Uint64Var(&f.first, "first", 1, "first seed of a campaign")
+	flag.Int64Var(&f.first, "first", -1, "first seed of a campaign; -1: a random one")
+	flag.StringVar(&f.list, "list", "", "run the seeds in this file, one per line")
+	flag.StringVar(&f.cover, "cover", "", "write a few seeds that reach all rare states to this file")
 	flag.Uint64Var(&f.seeds, "seeds", 100, "number of seeds of a campaign")
 	flag.StringVar(&f.shard, "shard", "1/1", "part i of n of the campaign's seeds, as i/n")
 	flag.BoolVar(&f.verbose, "v", false, "print the nodes' log lines (with -seed or -plan)")

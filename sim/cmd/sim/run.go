@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"granary/sim/campaign"
 	"granary/sim/sched"
@@ -47,7 +48,7 @@ const foldersMax = 5
 
 // run runs the corpus, then the seeds of a campaign.
 func run(f flags) error {
-	part, parts, err := share(f.shard)
+	seeds, err := f.selectSeeds()
 	if err != nil {
 		return err
 	}
@@ -55,13 +56,15 @@ func run(f flags) error {
 	if err := s.past(); err != nil {
 		return err
 	}
-	s.seeds(part, parts)
+	s.runSeeds(seeds)
 	if s.last != nil {
 		return s.last
 	}
 	fmt.Printf("rare states, and in how many seeds:\n%s", s.total.Reached())
-	if err := twice(f); err != nil {
-		return err
+	if len(seeds) > 0 {
+		if err := twice(f, seeds[0]); err != nil {
+			return err
+		}
 	}
 	failed := len(s.total.Failed)
 	fmt.Printf("%d passed, %d failed\n", s.total.Seeds-failed, failed)
@@ -70,7 +73,11 @@ func run(f flags) error {
 		return errFailed
 	}
 	if missing := s.total.Missing(); f.rare && len(missing) > 0 {
-		return fmt.Errorf("no seed reached: %s", strings.Join(missing, "; "))
+		return fmt.Errorf("no seed reached: %s\nIf these states are still reachable, choose new seeds with "+
+			"\"make sim-cover\"", strings.Join(missing, "; "))
+	}
+	if f.cover != "" {
+		return writeSeeds(f.cover, s.total.Cover())
 	}
 	return nil
 }
@@ -98,21 +105,14 @@ func (s *sweep) past() error {
 	return nil
 }
 
-// seeds distributes the seeds over workers, and prints failures in the order in which they are found.
-func (s *sweep) seeds(part, parts uint64) {
-	next := s.first + part - 1
+// runSeeds distributes the seeds over workers, and prints failures in the order in which they are found.
+func (s *sweep) runSeeds(seeds []uint64) {
+	var next atomic.Int64
 	var wg sync.WaitGroup
 	for range max(s.workers, 1) {
 		wg.Go(func() {
-			for {
-				s.mu.Lock()
-				seed := next
-				next += parts
-				s.mu.Unlock()
-				if seed >= s.first+s.flags.seeds {
-					return
-				}
-				s.take(campaign.Seed(seed, s.options()))
+			for i := next.Add(1); i <= int64(len(seeds)); i = next.Add(1) {
+				s.take(campaign.Seed(seeds[i-1], s.options()))
 			}
 		})
 	}
@@ -142,12 +142,12 @@ func (s *sweep) take(r *campaign.Result) {
 
 // twice runs one seed again in another process, with another number of processors and other settings of the
 // garbage collector, and compares the trace hashes.
-func twice(f flags) error {
+func twice(f flags, seed uint64) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(self, "-seed", fmt.Sprint(f.first), "-mutant", f.mutant,
+	cmd := exec.Command(self, "-seed", fmt.Sprint(seed), "-mutant", f.mutant,
 		fmt.Sprintf("-calm=%v", f.calm), fmt.Sprintf("-items=%v", f.items),
 		fmt.Sprintf("-resting=%v", f.resting), fmt.Sprintf("-collect=%v", f.collect),
 		fmt.Sprintf("-versions=%v", f.versions), fmt.Sprintf("-locks=%v", f.locks),
@@ -156,10 +156,10 @@ func twice(f flags) error {
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, io.Discard
 	_ = cmd.Run() // a failing seed exits with 1, and prints its hash too
-	want := fmt.Sprintf("trace-hash %016x", campaign.Seed(f.first, f.options()).Hash)
+	want := fmt.Sprintf("trace-hash %016x", campaign.Seed(seed, f.options()).Hash)
 	if !strings.Contains(out.String(), want) {
-		return fmt.Errorf("seed %d: another process has not %s", f.first, want)
+		return fmt.Errorf("seed %d: another process has not %s", seed, want)
 	}
-	fmt.Printf("seed %d has the same trace hash in another process\n", f.first)
+	fmt.Printf("seed %d has the same trace hash in another process\n", seed)
 	return nil
 }
