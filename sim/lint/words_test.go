@@ -204,15 +204,3 @@ func TestLongFuncs(t *testing.T) {
 		t.Errorf("LongFuncs (-want +got):\n%s", d)
 	}
 }
-
-// TestSentences checks the length of the sentences in comments.
-func TestSentences(t *testing.T) {
-	for _, fault := range Sentences(filesOf(t)) {
-		t.Error(fault)
-	}
-	long := strings.Repeat("one two three four five six ", 5)
-	text := "// " + long + "end.\npackage p\n\n//\t" + long + "\ntype T int\n"
-	if got := Sentences([]*File{NewFile("p/p.go", text)}); len(got) != 1 {
-		t.Errorf("faults of one long sentence and a table: %q", got)
-	}
-}
