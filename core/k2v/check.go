@@ -56,6 +56,9 @@ func (r *Rows) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 			return
 		case err == nil && (!local.Count.Known.sameItems(sum.Known) || local.Count.Counts != sum.Counts):
 			fault("k2v partition key %x: counted %+v, there are %+v", pk, local.Count.Counts, sum.Counts)
+		case err == nil && local.Count.SortKeyBytes != sum.SortKeyBytes:
+			fault("k2v partition key %x: counted %d bytes of sort keys, there are %d", pk,
+				local.Count.SortKeyBytes, sum.SortKeyBytes)
 		}
 		counted++ // a record that cannot be read has been named
 	}
@@ -65,7 +68,7 @@ func (r *Rows) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 			pk, sum = bytes.Clone(at.PK), count{}
 		}
 		sum.Known = sum.Known.plus(v.State)
-		sum.Counts = sum.Counts.plus(countsOf(v.State), 1)
+		sum.addItem(at.Sort, v.State, 1)
 		return true
 	})
 	end()

@@ -92,6 +92,15 @@ type count struct {
 	At     uint64    `cbor:"1,keyasint"`
 	Known  knowledge `cbor:"2,keyasint"`
 	Counts Counts    `cbor:"3,keyasint"`
+	// SortKeyBytes is the total length of the sort keys of the live items, which quotas charge.
+	SortKeyBytes int64 `cbor:"4,keyasint,omitempty"`
+}
+
+// addItem adds an item to the totals, or subtracts it if sign is -1.
+func (c *count) addItem(sort []byte, state crdt.DVVS, sign int64) {
+	item := countsOf(state)
+	c.Counts = c.Counts.plus(item, sign)
+	c.SortKeyBytes += sign * item.Entries * int64(len(sort))
 }
 
 // Join returns the later of two counts of one replica. No correct replica makes two of one time; if it
@@ -115,8 +124,10 @@ func (c count) before(o count) bool {
 		return a.Conflicts < b.Conflicts
 	case a.Values != b.Values:
 		return a.Values < b.Values
+	case a.Bytes != b.Bytes:
+		return a.Bytes < b.Bytes
 	}
-	return a.Bytes < b.Bytes
+	return c.SortKeyBytes < o.SortKeyBytes
 }
 
 // indexRow is stored under bucket, partition key. It has each replica's count.
@@ -129,8 +140,10 @@ func (r indexRow) Join(o indexRow) indexRow { return indexRow{r.Replicas.Join(o.
 
 // counts returns the counts of the current replica that has seen the most. Former replicas do not count: one
 // may have a write that was never acknowledged. They are used only while no current replica has sent a count.
-func (r indexRow) counts(replicas []rt.NodeID) Counts {
-	var best count
+func (r indexRow) counts(replicas []rt.NodeID) Counts { return r.bestCount(replicas).Counts }
+
+// bestCount returns the column that counts uses. Without replicas, all columns compete.
+func (r indexRow) bestCount(replicas []rt.NodeID) (best count) {
 	for _, present := range []bool{true, false} {
 		for id, c := range r.Replicas.All() {
 			if slices.Contains(replicas, id) == present && best.Known.less(c.Known) {
@@ -141,7 +154,7 @@ func (r indexRow) counts(replicas []rt.NodeID) Counts {
 			break
 		}
 	}
-	return best.Counts
+	return best
 }
 
 // Local records of this package. A dirty one says that a count was not sent to the index yet.
@@ -180,7 +193,8 @@ func (s *Store) onMerge(tx *table.Tx, at table.Address, old *itemRow, joined ite
 	c := &local.Count
 	local.PK = joined.PK
 	c.Known = c.Known.minus(before).plus(joined.State)
-	c.Counts = c.Counts.plus(countsOf(before), -1).plus(countsOf(joined.State), 1)
+	c.addItem(at.Sort, before, -1)
+	c.addItem(at.Sort, joined.State, 1)
 	last := c.At
 	err := local.publish(records, at.PK, s.millis())
 	s.journal.add(at, last, c.At)
@@ -219,9 +233,10 @@ func (r *Rows) recount(tx *table.Tx, pk []byte) (local localCount, err error) {
 		}
 	}
 	c := &local.Count
-	c.Known, c.Counts = knowledge{Newest: c.Known.Newest}, Counts{}
-	err = r.items.ScanReadable(&tx.Reader, nil, nil, func(_ []byte, v itemRow) bool {
-		c.Known, c.Counts = c.Known.plus(v.State), c.Counts.plus(countsOf(v.State), 1)
+	*c = count{At: c.At, Known: knowledge{Newest: c.Known.Newest}}
+	err = r.items.ScanReadable(&tx.Reader, nil, nil, func(sort []byte, v itemRow) bool {
+		c.Known = c.Known.plus(v.State)
+		c.addItem(sort, v.State, 1)
 		return true
 	})
 	return local, err
@@ -267,7 +282,8 @@ func (r *Rows) countDown(tx *table.Tx, at table.Address, was itemRow) (local loc
 	}
 	c := &local.Count
 	if len(was.State.Context()) > 0 || was.Decided != (table.Ballot{}) {
-		c.Known, c.Counts = c.Known.minus(was.State), c.Counts.plus(countsOf(was.State), -1)
+		c.Known = c.Known.minus(was.State)
+		c.addItem(at.Sort, was.State, -1)
 	} else if local, err = r.recount(tx, at.PK); err != nil { // the item was unreadable
 		return local, false, err
 	}

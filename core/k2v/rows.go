@@ -96,6 +96,6 @@ func RegisterTables(r *table.Registry, writeLocks *bucket.Rows) *Rows {
 		}})
 	rows.index = table.Register(r, table.Def[indexRow]{ID: table.K2VIndex, Name: "k2v index", Kind: kindIndex,
 		Version: 1, PKLen: len(bucket.BucketID{}), Join: indexRow.Join,
-		Newest: indexRow.newest, Tombstone: indexRow.empty})
+		Newest: indexRow.newest, Tombstone: indexRow.empty, Usage: usageOfIndex})
 	return rows
 }

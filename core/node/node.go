@@ -233,7 +233,7 @@ func (n *Node) compose(c Config) error {
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets,
 		Registers: n.registers, Clock: n.clock, Group: n.group,
 		Objects: contents{n.objects, n.items}})
-	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Buckets: n.buckets})
+	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
 	n.expiry = expiry.New(expiry.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay})
 	n.notify = notify.New(notify.Config{Env: env, Objects: n.objects, Buckets: n.buckets,
@@ -250,7 +250,7 @@ func (n *Node) compose(c Config) error {
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, Objects: n.objects, S3: n.s3,
 		Domains: c.Sites, Rates: c.Rates, Audit: c.Audit})
 	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Region: c.Region,
-		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit}
+		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas}
 	n.k2v = k2vapi.New(n.k2vConfig)
 	return nil
 }
@@ -433,6 +433,7 @@ func (n *Node) Internal() (objects, items http.Handler) {
 	s, k := n.s3Config, n.k2vConfig
 	s.Rates, s.Audit, s.BucketsMax, s.Domain = nil, nil, 0, nil
 	k.Rates, k.Audit = nil, nil
+	k.Quotas = nil // mail writes items to delete messages, which must work at a full quota
 	return s3.New(s), k2vapi.New(k)
 }
 

@@ -92,7 +92,7 @@ func (c changeRow) needsCorrection() bool {
 }
 
 // usageOfChange counts the encoded rows that wait for their consumer.
-func usageOfChange(row []byte) (u table.Usage) {
+func usageOfChange(_, row []byte) (u table.Usage) {
 	if replica.PickUint(row, 7) == 0 {
 		u.Count = 1
 	}

@@ -56,7 +56,7 @@ func (s *Store) Complete(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 	for up.Try == 0 {
 		up.Try = s.env.Rand("object/id").Uint64()
 	}
-	up.Size = 0
+	up.Size, up.PartsCharge = 0, int64(len(all))*PartCharge(k)
 	for _, a := range all {
 		up.Size += a.Size
 	}

@@ -6,7 +6,9 @@ import (
 
 	"granary/core/block"
 	"granary/core/bucket"
+	"granary/core/rt"
 	"granary/core/table"
+	"granary/core/table/replica"
 )
 
 // Holdings is what a node keeps of objects, for whoever looks for leaks from outside.
@@ -60,6 +62,15 @@ func (h *holdings) use(at table.Address, u Usage) {
 	h.Usage[b] = h.Usage[b].Add(u)
 }
 
+// chargeOf returns what quotas charge for a decoded row.
+func chargeOf[T any](t *table.Table[T], at table.Address, v T) int64 {
+	row, err := t.Row(at.Sort, v)
+	if err != nil {
+		rt.Break("a stored row cannot be encoded again: %v", err)
+	}
+	return replica.RowCharge(len(at.Sort), len(row.Value))
+}
+
 // each calls f for all rows of a table at this node.
 func each[T any](s *Store, t *table.Table[T], f func(table.Address, T)) error {
 	for from, more := []byte(nil), true; more; more = from != nil {
@@ -91,7 +102,7 @@ func (h *holdings) uploads() error {
 	open := map[string]bool{}
 	err := each(h.s, h.s.rows.uploads, func(at table.Address, u uploadRow) {
 		if u.open() {
-			h.use(at, Usage{Uploads: 1})
+			h.use(at, Usage{Uploads: 1, Metadata: chargeOf(h.s.rows.uploads, at, u)})
 			open[string(at.PK)+string(at.Sort)] = true
 		}
 	})
@@ -107,7 +118,7 @@ func (h *holdings) uploads() error {
 			h.loose("attempt %x at part %d of an upload that is not open", owner, n)
 			return
 		}
-		h.use(at, Usage{UploadBytes: u.Part.Size})
+		h.use(at, Usage{UploadBytes: u.Part.Size, Metadata: PartCharge(keyOf(at.Sort))})
 		h.need(keyOf(at.Sort), owner, blocksOf(u.Part.Size, u.Part.BlockSize))
 	})
 }
@@ -121,6 +132,9 @@ func (h *holdings) objects() error {
 					h.use(at, Usage{Bytes: v.Size})
 				}
 			}
+			if o.Winner.kept() {
+				h.use(at, Usage{Metadata: chargeOf(h.s.rows.objects, at, o)})
+			}
 			h.version(Key(at.Sort), o.Winner)
 		}),
 		each(h.s, h.s.rows.versions, func(at table.Address, o objectRow) {
@@ -129,7 +143,7 @@ func (h *holdings) objects() error {
 				h.use(at, Usage{Bytes: o.Winner.Size})
 			}
 			if o.Winner.kept() {
-				h.use(at, Usage{Versions: 1})
+				h.use(at, Usage{Versions: 1, Metadata: chargeOf(h.s.rows.versions, at, o)})
 			} else {
 				h.loose("tombstone of version %v of key %s", o.Winner.ID, quote(keyOf(at.Sort)))
 			}

@@ -269,7 +269,7 @@ func (s *Store) Abort(ctx context.Context, b bucket.BucketID, k Key, id UploadID
 	if err != nil {
 		return err
 	}
-	up.State, up.Size = uploadAborted, parts[0].Bytes
+	up.State, up.Size, up.PartsCharge = uploadAborted, parts[0].Bytes, parts[0].Metadata
 	row, err := s.rows.uploads.Row(uploadSort(k, id), up)
 	if err != nil {
 		return err

@@ -241,23 +241,29 @@ func summary(dst, row []byte) (projected []byte, live bool, err error) {
 }
 
 // usageOfObject is the usage of an encoded object row: one object, and its size unless a version has that.
-func usageOfObject(row []byte) (u table.Usage) {
-	if state(replica.PickUint(row, 1, 3)) != complete {
+// The row is charged unless it is a tombstone.
+func usageOfObject(sort, row []byte) (u table.Usage) {
+	versioned := bucket.Versioning(replica.PickUint(row, 1, 20)) != bucket.Unversioned
+	switch s := state(replica.PickUint(row, 1, 3)); {
+	case s == complete && !versioned:
+		u = table.Usage{Count: 1, Bytes: int64(replica.PickUint(row, 1, 4))}
+	case s == complete:
+		u.Count = 1
+	case s != marker || !versioned:
 		return u
 	}
-	if u.Count = 1; bucket.Versioning(replica.PickUint(row, 1, 20)) == bucket.Unversioned {
-		u.Bytes = int64(replica.PickUint(row, 1, 4))
-	}
+	u.Metadata = replica.RowCharge(len(sort), len(row))
 	return u
 }
 
 // usageOfVersion is the usage of an encoded version row: one version, and its size.
-func usageOfVersion(row []byte) (u table.Usage) {
+func usageOfVersion(sort, row []byte) (u table.Usage) {
+	charge := replica.RowCharge(len(sort), len(row))
 	switch state(replica.PickUint(row, 1, 3)) {
 	case complete:
-		return table.Usage{Count: 1, Bytes: int64(replica.PickUint(row, 1, 4))}
+		return table.Usage{Count: 1, Bytes: int64(replica.PickUint(row, 1, 4)), Metadata: charge}
 	case marker:
-		return table.Usage{Count: 1}
+		return table.Usage{Count: 1, Metadata: charge}
 	}
 	return u
 }

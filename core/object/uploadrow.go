@@ -45,6 +45,8 @@ type uploadRow struct {
 	Size int64 `cbor:"11,keyasint,omitempty"`
 	// Lock is that of the object to be.
 	Lock Lock `cbor:"12,keyasint,omitzero"`
+	// PartsCharge is the sum of PartCharge over the attempts that Size counts.
+	PartsCharge int64 `cbor:"13,keyasint,omitempty"`
 }
 
 // partRow is one attempt to upload a part; its owner is in its sort key.
@@ -60,15 +62,16 @@ type partRow struct {
 
 // usageOfUpload is the usage of an encoded row of an upload or of an attempt: open uploads, and the size of
 // their attempts. Those of an ended upload stay until they are collected. So the row of the upload takes
-// their size off again.
-func usageOfUpload(row []byte) table.Usage {
+// their size and their charge off again.
+func usageOfUpload(sort, row []byte) table.Usage {
 	if uploadState(replica.PickUint(row, 5)) != uploadOpen {
-		return table.Usage{Bytes: -int64(replica.PickUint(row, 11))}
+		return table.Usage{Bytes: -int64(replica.PickUint(row, 11)),
+			Metadata: -int64(replica.PickUint(row, 13))}
 	}
 	if replica.PickUint(row, 8, 1) > 0 { // the stamp of an attempt
-		return table.Usage{Bytes: int64(replica.PickUint(row, 8, 2))}
+		return table.Usage{Bytes: int64(replica.PickUint(row, 8, 2)), Metadata: PartCharge(keyOf(sort))}
 	}
-	return table.Usage{Count: 1}
+	return table.Usage{Count: 1, Metadata: replica.RowCharge(len(sort), len(row))}
 }
 
 // newest is the newest stamp in the row.
@@ -129,7 +132,8 @@ func (u uploadRow) compare(o uploadRow) int {
 	if c == 0 && u.Part != nil {
 		c = cmp.Compare(u.Part.Stamp, o.Part.Stamp)
 	}
-	return cmp.Or(c, cmp.Compare(u.Created, o.Created))
+	return cmp.Or(c, cmp.Compare(u.Created, o.Created), cmp.Compare(u.Size, o.Size),
+		cmp.Compare(u.PartsCharge, o.PartsCharge))
 }
 
 // orderNil orders what is missing before what is there.

@@ -8,6 +8,7 @@ import (
 	"granary/core/layout"
 	"granary/core/migration"
 	"granary/core/table"
+	"granary/core/table/replica"
 )
 
 // Usage is how full a bucket is. Sizes are in bytes, as clients see them: without copies and compression.
@@ -17,12 +18,30 @@ type Usage struct {
 	Bytes       int64 // of the objects, with their versions
 	Uploads     int64 // multipart uploads in progress
 	UploadBytes int64 // of their parts, with those that were uploaded again
+	// Metadata is what quotas charge for the rows of all these. Tombstones are not charged.
+	Metadata int64
+}
+
+// typicalRowBytes approximates an encoded row of an object, a version or a part, without stored headers.
+const typicalRowBytes = 128
+
+// PartCharge returns the metadata bytes that one uploaded part of a key adds to the usage.
+func PartCharge(k Key) int64 { return replica.RowCharge(len(k), typicalRowBytes) }
+
+// EstimateCharge approximates the metadata bytes that one row of an object, a version, a delete marker or an
+// upload adds to the usage. The exact number is only known once the row is encoded.
+func EstimateCharge(k Key, headers []Header) int64 {
+	size := typicalRowBytes
+	for _, h := range headers {
+		size += len(h.Name) + len(h.Value)
+	}
+	return replica.RowCharge(len(k), size)
 }
 
 // Add returns the usage of two buckets together.
 func (u Usage) Add(o Usage) Usage {
 	return Usage{u.Objects + o.Objects, u.Versions + o.Versions, u.Bytes + o.Bytes, u.Uploads + o.Uploads,
-		u.UploadBytes + o.UploadBytes}
+		u.UploadBytes + o.UploadBytes, u.Metadata + o.Metadata}
 }
 
 // Usage returns how full a bucket is. It counts all acknowledged writes, once its replicas have the same
@@ -62,5 +81,5 @@ func (s *Store) UsageHere(b bucket.BucketID) (u Usage, ok bool, err error) {
 // usageOf adds up what tables count.
 func usageOf(objects, versions, uploads table.Usage) Usage {
 	return Usage{objects.Count, versions.Count, objects.Bytes + versions.Bytes, uploads.Count,
-		max(uploads.Bytes, 0)}
+		max(uploads.Bytes, 0), objects.Metadata + versions.Metadata + max(uploads.Metadata, 0)}
 }

@@ -9,11 +9,16 @@ import (
 )
 
 // uses demands that all nodes give the same usage of the test bucket, from the replicas and from their own
-// rows.
+// rows. The metadata charge must be that of a recount.
 func (c *testCluster) uses(when string, want Usage) {
 	c.t.Helper()
 	for _, n := range c.nodes {
 		n.must(func(ctx context.Context, s *Store) error {
+			recount, err := s.Holdings()
+			if err != nil {
+				return err
+			}
+			want.Metadata = recount.Usage[testBucket].Metadata
 			all, err := s.Usage(ctx, testBucket)
 			if err == nil && all != want {
 				err = fmt.Errorf("%s, replicas count %+v, want %+v", when, all, want)

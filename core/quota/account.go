@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"granary/core/bucket"
-	"granary/core/object"
 	"granary/core/rt"
 )
 
@@ -19,7 +18,7 @@ const (
 	accountsMax = 10_000
 )
 
-// Size is an amount of content.
+// Size is an amount of stored data. Bytes includes the charge for metadata.
 type Size struct{ Objects, Bytes int64 }
 
 func (s Size) plus(o Size) Size  { return Size{s.Objects + o.Objects, s.Bytes + o.Bytes} }
@@ -42,13 +41,13 @@ type account struct {
 
 // answer is the usage, and for an access key its quota.
 type answer struct {
-	usage object.Usage
+	usage Usage
 	quota bucket.Quota
 }
 
 // used is what counts for a quota.
 func (a *account) used() Size {
-	return Size{a.usage.Objects, a.usage.Bytes + a.usage.UploadBytes}.plus(a.open).plus(a.ended)
+	return Size{a.usage.Objects, a.usage.ChargedBytes()}.plus(a.open).plus(a.ended)
 }
 
 // account finds or makes an account. id is a bucket.BucketID or a bucket.KeyID.

@@ -10,6 +10,7 @@ import (
 	"granary/core/object"
 	"granary/core/rpc"
 	"granary/core/rt"
+	"granary/core/table"
 )
 
 // Objects is what quotas need of objects; *object.Store implements it.
@@ -18,6 +19,12 @@ type Objects interface {
 	Usage(context.Context, bucket.BucketID) (object.Usage, error)
 	// Head describes an object.
 	Head(ctx context.Context, b bucket.BucketID, k object.Key, version string) (object.Info, error)
+}
+
+// Items is what quotas need of K2V items; *k2v.Store implements it.
+type Items interface {
+	// Usage returns the usage of the items of a bucket.
+	Usage(context.Context, bucket.BucketID) (table.Usage, error)
 }
 
 // Buckets is what quotas need of buckets; *bucket.Store implements it.
@@ -30,6 +37,7 @@ type Buckets interface {
 type Config struct {
 	Env     rt.Env
 	Objects Objects
+	Items   Items
 	Buckets Buckets
 }
 
@@ -48,10 +56,10 @@ func New(c Config) *Keeper {
 // Usage returns how full a bucket is. The answer may be a second old, since people wait for it.
 //
 // Errors: *quorum.Error.
-func (k *Keeper) Usage(ctx context.Context, b bucket.BucketID) (object.Usage, error) {
+func (k *Keeper) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) {
 	a, err := k.ofBucket(ctx, b, recheckAfter)
 	if err != nil {
-		return object.Usage{}, err
+		return Usage{}, err
 	}
 	k.lock.Lock()
 	defer k.lock.Unlock()
@@ -60,7 +68,7 @@ func (k *Keeper) Usage(ctx context.Context, b bucket.BucketID) (object.Usage, er
 
 func (k *Keeper) ofBucket(ctx context.Context, b bucket.BucketID, age time.Duration) (*account, error) {
 	return k.refresh(ctx, b, age, func(ctx context.Context) (now answer, err error) {
-		now.usage, err = k.Objects.Usage(ctx, b)
+		now.usage, err = k.fetchUsage(ctx, b)
 		return now, err
 	})
 }
@@ -69,9 +77,9 @@ func (k *Keeper) ofBucket(ctx context.Context, b bucket.BucketID, age time.Durat
 const sumTasks = 16
 
 // Sum adds up the usage of buckets. usage returns that of one.
-func Sum(ctx context.Context, env rt.Env, list []bucket.BucketID,
-	usage func(context.Context, bucket.BucketID) (object.Usage, error)) (sum object.Usage, err error) {
-	all := make([]object.Usage, len(list))
+func Sum[U interface{ Add(U) U }](ctx context.Context, env rt.Env, list []bucket.BucketID,
+	usage func(context.Context, bucket.BucketID) (U, error)) (sum U, err error) {
+	all := make([]U, len(list))
 	err = rt.Each(ctx, env, "usage of bucket", sumTasks, len(list),
 		func(ctx context.Context, i int) (err error) {
 			all[i], err = usage(ctx, list[i])
@@ -91,12 +99,12 @@ func (k *Keeper) ofOwner(ctx context.Context, id bucket.KeyID, age time.Duration
 			return now, err
 		}
 		now.quota = quota
-		now.usage, err = Sum(ctx, k.Env, owned, k.Objects.Usage)
+		now.usage, err = Sum(ctx, k.Env, owned, k.fetchUsage)
 		return now, err
 	})
 }
 
-// Write is a request that adds content to a bucket.
+// Write is a request that adds content or rows to a bucket.
 type Write struct {
 	Bucket *bucket.Bucket
 	// Replaces is the key whose object it replaces, if there is one; empty: it replaces nothing.
@@ -120,7 +128,7 @@ func (k *Keeper) Admit(ctx context.Context, w Write) (done func(), err error) {
 	if w.Replaces != "" {
 		was, err := k.Objects.Head(ctx, w.Bucket.ID, w.Replaces, "")
 		if err == nil {
-			growth = growth.minus(Size{1, freed(w.Bucket, was)})
+			growth = growth.minus(Size{1, freed(w.Bucket, w.Replaces, was)})
 		} else if !errors.Is(err, object.ErrNoSuchKey) {
 			return nil, err
 		}
@@ -128,13 +136,14 @@ func (k *Keeper) Admit(ctx context.Context, w Write) (done func(), err error) {
 	return k.admit(ctx, &w, growth, recheckAfter)
 }
 
-// freed returns how many bytes go when an object is replaced: none if it stays as a version.
-func freed(b *bucket.Bucket, was object.Info) int64 {
+// freed returns how many bytes go when an object is replaced: only the row of its key if it stays as a
+// version.
+func freed(b *bucket.Bucket, k object.Key, was object.Info) int64 {
 	hasID := was.VersionName != "" && was.VersionName != object.NullVersion
 	if hasID || b.Versioning == bucket.Versioned {
-		return 0
+		return object.EstimateCharge(k, was.Headers)
 	}
-	return was.Size
+	return was.Size + ObjectCharge(b, k, was.Headers)
 }
 
 // errReplacing is a refusal that clients answer by trying again.

@@ -11,12 +11,13 @@ import (
 	"granary/core/object"
 	"granary/core/rpc"
 	"granary/core/rt"
+	"granary/core/table"
 	"granary/sim/sched"
 )
 
 // town has buckets of one owner, and counts how often it is asked.
 type town struct {
-	objects map[bucket.BucketID]map[object.Key]int64 // sizes
+	objects map[bucket.BucketID]map[object.Key]int64 // sizes, with the charge for metadata
 	quota   bucket.Quota                             // of the owner
 	asked   int
 	fails   error
@@ -37,7 +38,14 @@ func (w *town) Head(_ context.Context, b bucket.BucketID, k object.Key, _ string
 	if !ok {
 		return object.Info{}, fmt.Errorf("%s: %w", k, object.ErrNoSuchKey)
 	}
-	return object.Info{Size: size}, nil
+	return object.Info{Size: size - object.EstimateCharge(k, nil)}, nil
+}
+
+// noItems is a store without K2V items.
+type noItems struct{}
+
+func (noItems) Usage(context.Context, bucket.BucketID) (table.Usage, error) {
+	return table.Usage{}, nil
 }
 
 func (w *town) QuotaOf(bucket.KeyID) (q bucket.Quota, owned []bucket.BucketID, err error) {
@@ -74,7 +82,9 @@ func visit(t *testing.T, f func(env *sched.Env, w *town, a, b client)) {
 	t.Cleanup(s.Stop)
 	env := s.NewEnv([32]byte{1}, "a")
 	w := &town{objects: map[bucket.BucketID]map[object.Key]int64{}, lag: func() {}}
-	node := func() client { return client{New(Config{Env: env, Objects: w, Buckets: w}), w} }
+	node := func() client {
+		return client{New(Config{Env: env, Objects: w, Items: noItems{}, Buckets: w}), w}
+	}
 	done := false
 	env.Go("test", func() { f(env, w, node(), node()); done = true })
 	if err := s.RunUntil(time.Hour, func() bool { return done }); err != nil {

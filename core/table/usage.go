@@ -88,7 +88,8 @@ func (t *Tables) usageOnce(ctx context.Context, v migration.View, subject string
 		}
 		if reply.Err == nil {
 			for i, u := range reply.Value.Usage {
-				all[i] = Usage{Count: max(all[i].Count, u.Count), Bytes: max(all[i].Bytes, u.Bytes)}
+				all[i] = Usage{Count: max(all[i].Count, u.Count), Bytes: max(all[i].Bytes, u.Bytes),
+					Metadata: max(all[i].Metadata, u.Metadata)}
 			}
 		}
 		tally.Add(reply.Node, reply.Answer(quorum.Stored))

@@ -22,6 +22,13 @@ func (a *app) usage(u *admin.Usage, why string) {
 	if u.Uploads > 0 || u.UploadBytes > 0 {
 		a.printf("uploads  %d in progress, %s\n", u.Uploads, approx(u.UploadBytes))
 	}
+	if u.Items > 0 {
+		a.printf("K2V      %s, %s\n", plural(int(u.Items), "item"), approx(u.ItemBytes))
+	}
+	if u.MetadataBytes > 0 {
+		a.printf("charged  %s against quotas, including %s of metadata\n", approx(u.ChargedBytes),
+			approx(u.MetadataBytes))
+	}
 }
 
 func (a *app) quota(q admin.Quota) {

@@ -29,11 +29,11 @@ func TestFullBucket(t *testing.T) {
 			t.Errorf("PUT %s: %s", target, a.Body)
 		}
 	}
-	set(bucket.Quota{Bytes: 10_000})
+	set(bucket.Quota{Bytes: 10_800})
 	c.expect(200, "PUT", "/photos/a", content(6000))
 	refused(c, "/photos/b", 6000,
-		"the quota of bucket photos is 10000 bytes: 6000 are in use, and this would add 6000")
-	refused(c.from(1), "/photos/b", 6000, "6000 are in use")
+		"the quota of bucket photos is 10800 bytes: 6257 are in use, and this would add 6257")
+	refused(c.from(1), "/photos/b", 6000, "6228 are in use") // counted, not estimated
 	c.from(2).expect(200, "PUT", "/photos/a", content(6000))
 	c.from(1).expect(204, "DELETE", "/photos/a", nil)
 	w.mustRun(t, 2*time.Second)
@@ -42,13 +42,13 @@ func TestFullBucket(t *testing.T) {
 	up := c.expect(200, "POST", "/photos/c?uploads", nil).Body.String()
 	_, up, _ = strings.Cut(up, "<UploadId>")
 	up, _, _ = strings.Cut(up, "</UploadId>")
-	refused(c, "/photos/c?partNumber=1&uploadId="+up, 6000, "6000 are in use")
+	refused(c, "/photos/c?partNumber=1&uploadId="+up, 6000, "6514 are in use")
 	part := c.expect(200, "PUT", "/photos/c?partNumber=1&uploadId="+up, content(4000))
-	refused(c, "/photos/d", 1, "10000 are in use")
+	refused(c, "/photos/d", 1, "10771 are in use")
 	c.expect(200, "POST", "/photos/c?uploadId="+up, []byte("<CompleteMultipartUpload><Part><PartNumber>1"+
 		"</PartNumber><ETag>"+part.Header().Get("ETag")+"</ETag></Part></CompleteMultipartUpload>"))
 	w.mustRun(t, 2*time.Second)
-	refused(c, "/photos/d", 1, "10000 are in use")
+	refused(c, "/photos/d", 100, "would add 357")
 	set(bucket.Quota{})
 	c.expect(200, "PUT", "/photos/d", content(6000))
 }

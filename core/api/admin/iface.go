@@ -19,6 +19,7 @@ import (
 	"granary/core/notify"
 	"granary/core/object"
 	"granary/core/policy"
+	"granary/core/quota"
 	"granary/core/restart"
 	"granary/core/rt"
 	"granary/core/table"
@@ -131,7 +132,7 @@ type Buckets interface {
 // Usages knows how full buckets are; *quota.Keeper implements it.
 type Usages interface {
 	// Usage returns how full a bucket is.
-	Usage(context.Context, bucket.BucketID) (object.Usage, error)
+	Usage(context.Context, bucket.BucketID) (quota.Usage, error)
 }
 
 // Blocks has the operations on a node's blocks; *block.Store implements it.

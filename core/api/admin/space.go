@@ -23,12 +23,12 @@ type Fullness struct {
 	Warnings []string `json:"warnings"`
 }
 
-// Share is what a bucket or an access key holds, in bytes as clients see them.
+// Share is what a bucket or an access key holds, without replicas and compression.
 type Share struct {
 	ID      string `json:"id"`
 	Name    string `json:"name"`
 	Objects int64  `json:"objects"`
-	Bytes   int64  `json:"bytes"` // with versions, and uploads in progress
+	Bytes   int64  `json:"bytes"` // as quotas count them: see Usage.ChargedBytes
 	Quota
 	// Room is how much more it can take: the least that its quota, its owner's and the cluster leave.
 	Room  int64  `json:"room_bytes"`
@@ -149,7 +149,7 @@ func (h *Handler) sharesOf(ctx context.Context, buckets []bucket.Bucket) ([]Shar
 		b := h.withUsage(ctx, buckets[i])
 		list[i] = Share{ID: b.ID, Name: b.Name, Quota: b.Quota, Error: b.UsageError}
 		if u := b.Usage; u != nil {
-			list[i].Objects, list[i].Bytes = u.Objects, u.Bytes+u.UploadBytes
+			list[i].Objects, list[i].Bytes = u.Objects, u.ChargedBytes
 		}
 		return nil
 	})

@@ -103,6 +103,12 @@ type Usage struct {
 	Bytes       int64 `json:"bytes"`        // with those of versions
 	Uploads     int64 `json:"uploads"`      // multipart uploads in progress
 	UploadBytes int64 `json:"upload_bytes"` // of their parts
+	Items       int64 `json:"items"`        // of K2V
+	ItemBytes   int64 `json:"item_bytes"`   // of their values
+	// MetadataBytes is what quotas charge for the rows of all these.
+	MetadataBytes int64 `json:"metadata_bytes"`
+	// ChargedBytes is the sum of all bytes above, which counts against quotas.
+	ChargedBytes int64 `json:"charged_bytes"`
 }
 
 // Stored is what all buckets hold.

@@ -5,16 +5,16 @@ import (
 	"time"
 
 	"granary/core/bucket"
-	"granary/core/object"
 	"granary/core/quota"
 )
 
 // usageTimeout bounds the wait for the replicas' counts, since a status must come from broken clusters, too.
 const usageTimeout = 2 * time.Second
 
-func usageOf(u object.Usage) *Usage {
+func usageOf(u quota.Usage) *Usage {
 	return &Usage{Objects: u.Objects, Versions: u.Versions, Bytes: u.Bytes, Uploads: u.Uploads,
-		UploadBytes: u.UploadBytes}
+		UploadBytes: u.UploadBytes, Items: u.Items.Count, ItemBytes: u.Items.Bytes,
+		MetadataBytes: u.Metadata + u.Items.Metadata, ChargedBytes: u.ChargedBytes()}
 }
 
 // withUsage adds to the description of a bucket how full it is.

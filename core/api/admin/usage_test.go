@@ -7,13 +7,16 @@ import (
 
 	"granary/core/bucket"
 	"granary/core/object"
+	"granary/core/quota"
+	"granary/core/table"
 )
 
 // fakeUsages gives every bucket the same usage.
 type fakeUsages struct{ err error }
 
-func (f *fakeUsages) Usage(context.Context, bucket.BucketID) (object.Usage, error) {
-	return object.Usage{Objects: 2, Versions: 3, Bytes: 30, Uploads: 1, UploadBytes: 4}, f.err
+func (f *fakeUsages) Usage(context.Context, bucket.BucketID) (quota.Usage, error) {
+	objects := object.Usage{Objects: 2, Versions: 3, Bytes: 30, Uploads: 1, UploadBytes: 4, Metadata: 500}
+	return quota.Usage{Usage: objects, Items: table.Usage{Count: 6, Bytes: 70, Metadata: 8000}}, f.err
 }
 
 // A bucket and the status tell how full they are. If the replicas do not answer, they say so, and the rest.
@@ -23,7 +26,7 @@ func TestUsage(t *testing.T) {
 	w.must(t, "POST", "/v1/buckets", `{"name":"docs","owner":"GKA"}`, nil)
 	var b Bucket
 	w.must(t, "GET", "/v1/buckets/photos", "", &b)
-	if b.Usage == nil || *b.Usage != (Usage{2, 3, 30, 1, 4}) || b.Quota != (Quota{}) {
+	if b.Usage == nil || *b.Usage != (Usage{2, 3, 30, 1, 4, 6, 70, 8500, 8604}) || b.Quota != (Quota{}) {
 		t.Errorf("%+v", b)
 	}
 	var s Status

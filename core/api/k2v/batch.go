@@ -81,6 +81,11 @@ func (c *call) insertBatch() error {
 	if err != nil {
 		return err
 	}
+	done, err := c.admitWrites(writes...)
+	if err != nil {
+		return err
+	}
+	defer done()
 	if err := c.Items.InsertBatch(c.ctx, writes); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"granary/core/fair"
 	"granary/core/k2v"
 	"granary/core/quorum"
+	"granary/core/quota"
 	"granary/core/rpc"
 	"granary/core/rt"
 )
@@ -23,7 +24,7 @@ var statuses = map[string]int{
 	"AccessDenied": 403, "InvalidAccessKeyId": 403, "SignatureDoesNotMatch": 403, "RequestTimeTooSkewed": 403,
 	"PreconditionFailed": 412, "ConditionalRequestConflict": 409,
 	"InternalError": 500, "InvalidBucketName": 400, "InvalidRequest": 400, "ItemFull": 409,
-	"MarkerExpired":    410,
+	"MarkerExpired": 410, "QuotaExceeded": 403,
 	"MethodNotAllowed": 405, "NoSuchBucket": 404, "NoSuchKey": 404, "NotAcceptable": 406, "NotModified": 304,
 	"OutcomeUnknown": 503, "ServiceUnavailable": 503, "SlowDown": 503, "InsufficientStorage": 507,
 }
@@ -36,6 +37,7 @@ var kinds = []struct {
 	{quorum.ErrUnknown, "OutcomeUnknown"}, // first: why a replica refused does not tell what others did
 	{k2v.ErrInvalid, "InvalidRequest"},
 	{k2v.ErrFull, "ItemFull"},
+	{quota.ErrExceeded, "QuotaExceeded"},
 	{k2v.ErrNoSuchItem, "NoSuchKey"},
 	{k2v.ErrPrecondition, "PreconditionFailed"},
 	{k2v.ErrConflict, "ConditionalRequestConflict"},

@@ -18,6 +18,7 @@ import (
 	"granary/core/crdt"
 	"granary/core/fair"
 	"granary/core/k2v"
+	"granary/core/quota"
 	"granary/core/rt"
 )
 
@@ -84,6 +85,8 @@ type Config struct {
 	Rates *fair.Rates
 	// Audit takes an entry for each request; nil: nobody does.
 	Audit audit.Sink
+	// Quotas admits the values that are written; nil admits all.
+	Quotas *quota.Keeper
 }
 
 // Handler is the K2V endpoint of one node.

@@ -126,6 +126,11 @@ func (c *call) insert(v k2v.Value) error {
 			return err
 		}
 	}
+	done, err := c.admitWrites(w)
+	if err != nil {
+		return err
+	}
+	defer done()
 	var seen crdt.Context
 	if condition == nil {
 		seen, err = c.Items.Insert(c.ctx, w)

@@ -126,7 +126,7 @@ func (c *call) copyObject() error {
 			"replace its metadata or tags, encrypt it, or name a storage class or a checksum algorithm.")
 	}
 	headers := c.copiedHeaders(&src, &use.Bucket, replaced)
-	c.admitCopy(&src, c.key, 1)
+	c.admitCopy(&src, func(size int64) error { return c.admitObject(*headers, size) })
 	src.Sums = wholeSums
 	if algo != auth.NoAlgorithm || c.encrypts() {
 		c.recomputeAs(algo, &src)
@@ -275,7 +275,7 @@ func (c *call) uploadPartCopy() error {
 	if err := c.copyRange(&src); err != nil {
 		return err
 	}
-	c.admitCopy(&src, "", 0)
+	c.admitCopy(&src, c.admitPart)
 	// The parts of an upload carry its checksum, so its algorithm must be known before the source is read.
 	_, _, up, err := c.h.objects.ListParts(c.ctx, c.bucket.ID, c.key, id, object.PartMax, 1)
 	if err != nil {

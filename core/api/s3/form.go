@@ -166,7 +166,7 @@ func (c *call) postObject() error {
 	if most < 0 || most > object.PutMax {
 		most = object.PutMax
 	}
-	if err := c.admit(c.key, 1, most); err != nil {
+	if err := c.admitObject(headers, most); err != nil {
 		return err
 	}
 	info, err := c.h.objects.Put(c.ctx, c.bucket.ID, c.key, headers, -1, c.body)

@@ -25,6 +25,9 @@ func (c *call) createUpload() error {
 	if err := c.takeLock(object.Lock{}); err != nil {
 		return err
 	}
+	if err := c.admit("", 0, object.EstimateCharge(c.key, headers)); err != nil {
+		return err
+	}
 	id, err := c.h.objects.CreateUpload(c.ctx, c.bucket.ID, c.key, headers, algo.String(), typ.String(),
 		c.ssec)
 	if err != nil {
@@ -77,7 +80,7 @@ func (c *call) uploadPart() error {
 	if err != nil {
 		return err
 	}
-	if err := c.admit("", 0, body.size); err != nil {
+	if err := c.admitPart(body.size); err != nil {
 		return err
 	}
 	part, err := c.h.objects.PutPart(c.ctx, c.bucket.ID, c.key, id, n, body.size, body)

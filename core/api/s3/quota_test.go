@@ -39,6 +39,7 @@ func TestQuotasAreAsked(t *testing.T) {
 	up := begin()
 	list := `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>"` + md5Of("hello") +
 		`"</ETag></Part></CompleteMultipartUpload>`
+	const row = 257 // the charge for a row with a key of one byte
 	source := []string{"X-Amz-Copy-Source: bucket/a"}
 	for _, c := range []struct {
 		what string
@@ -47,17 +48,20 @@ func TestQuotasAreAsked(t *testing.T) {
 	}{
 		{"object", func() *http.Request {
 			return w.request(ask{method: "PUT", target: "/bucket/b", body: "hello"})
-		}, "bucket/b 1 objects 5 bytes"},
+		}, fmt.Sprintf("bucket/b 1 objects %d bytes", row+5)},
 		{"copy", func() *http.Request {
 			return w.request(ask{method: "PUT", target: "/bucket/c", headers: source})
-		}, "bucket/c 1 objects 5 bytes"},
+		}, fmt.Sprintf("bucket/c 1 objects %d bytes", row+5)},
 		{"part", func() *http.Request {
 			return w.request(ask{method: "PUT", target: up + "&partNumber=1", body: "hello"})
-		}, "bucket/ 0 objects 5 bytes"},
+		}, fmt.Sprintf("bucket/ 0 objects %d bytes", row+5)},
 		{"copied part", func() *http.Request {
 			return w.request(ask{method: "PUT", target: up + "&partNumber=2",
 				headers: append(source, "X-Amz-Copy-Source-Range: bytes=1-3")})
-		}, "bucket/ 0 objects 3 bytes"},
+		}, fmt.Sprintf("bucket/ 0 objects %d bytes", row+3)},
+		{"upload", func() *http.Request {
+			return w.request(ask{method: "POST", target: "/bucket/n?uploads"})
+		}, fmt.Sprintf("bucket/ 0 objects %d bytes", row)},
 		{"completion", func() *http.Request {
 			return w.request(ask{method: "POST", target: up, body: list})
 		}, "bucket/m 1 objects 0 bytes"},
@@ -65,12 +69,12 @@ func TestQuotasAreAsked(t *testing.T) {
 			r := w.form(formAsk{file: "hello", fields: []string{"key=up/a"}})
 			r.ContentLength = -1
 			return r
-		}, fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax))},
+		}, fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax)+row+3)},
 		{"form with the greatest length", func() *http.Request {
 			r := w.form(formAsk{file: "hello", fields: []string{"key=up/a"}})
 			r.ContentLength = 1<<63 - 1
 			return r
-		}, fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax))},
+		}, fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax)+row+3)},
 		{"read", func() *http.Request { return w.request(ask{method: "GET", target: "/bucket/a"}) }, ""},
 		{"deletion", func() *http.Request {
 			return w.request(ask{method: "DELETE", target: "/bucket/a"})

@@ -172,6 +172,9 @@ func (c *call) deleteObjectTags() error {
 
 // setTags replaces the tags of the object, or of the version that the request names.
 func (c *call) setTags(tags tag.Set, status int) error {
+	if err := c.admitTags(tags.String()); err != nil {
+		return err
+	}
 	if err := c.h.objects.SetTags(c.ctx, c.bucket.ID, c.key, c.version, tags.String()); err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ func (c *call) putObject() error {
 	if err != nil {
 		return err
 	}
-	if err := c.admit(c.key, 1, body.size); err != nil {
+	if err := c.admitObject(headers, body.size); err != nil {
 		return err
 	}
 	info, err := c.h.objects.Put(c.ctx, c.bucket.ID, c.key, headers, body.size, body)
@@ -49,6 +49,11 @@ func (c *call) deleteObject() error {
 	if _, ok := object.ConditionOf(c.ctx); ok && c.version != "" {
 		return errVersionCondition()
 	}
+	release, err := c.admitMarker(c.ctx, c.key, c.version)
+	if err != nil {
+		return err
+	}
+	defer release()
 	done := c.h.objects.Remove(c.ctx, c.bucket.ID, []object.Removal{{Key: c.key, Version: c.version,
 		Bypass: c.bypasses(c.key, c.version)}})[0]
 	if done.Err != nil {
@@ -82,11 +87,17 @@ func (c *call) deleteObjects() error {
 		return err
 	}
 	done := make([]deletion, len(list.objects))
+	for i := range list.objects {
+		if err := c.mayDelete(&list.objects[i]); err != nil {
+			done[i].failure = classify(err, true)
+		}
+	}
+	release := c.admitMarkers(&list, done)
+	defer release()
 	var plain, conditional []int
 	for i := range list.objects {
-		switch err := c.mayDelete(&list.objects[i]); {
-		case err != nil:
-			done[i].failure = classify(err, true)
+		switch {
+		case done[i].failure != nil:
 		case list.objects[i].etag != "":
 			conditional = append(conditional, i)
 		default:

@@ -21,12 +21,18 @@ type Digest struct {
 type Usage struct {
 	Count int64 `cbor:"1,keyasint,omitempty"` // of things, such as objects
 	Bytes int64 `cbor:"2,keyasint,omitempty"` // of their content
+	// Metadata is the number of bytes that quotas charge for the rows themselves; see replica.RowCharge.
+	Metadata int64 `cbor:"3,keyasint,omitempty"`
 }
 
 // Add returns the usage of two disjoint sets of rows together.
-func (u Usage) Add(o Usage) Usage { return Usage{u.Count + o.Count, u.Bytes + o.Bytes} }
+func (u Usage) Add(o Usage) Usage {
+	return Usage{u.Count + o.Count, u.Bytes + o.Bytes, u.Metadata + o.Metadata}
+}
 
-func (u Usage) sub(o Usage) Usage { return Usage{u.Count - o.Count, u.Bytes - o.Bytes} }
+func (u Usage) sub(o Usage) Usage {
+	return Usage{u.Count - o.Count, u.Bytes - o.Bytes, u.Metadata - o.Metadata}
+}
 
 // OfRow returns the digest of one row. lacks says that parts of it are missing here.
 func OfRow(key, row []byte, lacks bool) Digest {
@@ -50,14 +56,14 @@ func (d Digest) sub(o Digest) Digest {
 
 // String returns the number of rows, the beginning of the sum, and the usage, for people.
 func (d Digest) String() string {
-	return fmt.Sprintf("%d rows, sum %08x, usage %d with %d bytes", d.Rows, d.Sum[0]>>32, d.Usage.Count,
-		d.Usage.Bytes)
+	return fmt.Sprintf("%d rows, sum %08x, usage %d with %d bytes and %d of metadata", d.Rows, d.Sum[0]>>32,
+		d.Usage.Count, d.Usage.Bytes, d.Usage.Metadata)
 }
 
 // A stored digest is storedVersion, the number of rows, the sum, and the usage, big endian.
 const (
-	storedVersion = 2
-	storedLen     = 1 + 8 + 16 + 16
+	storedVersion = 3
+	storedLen     = 1 + 8 + 16 + 24
 )
 
 func (d Digest) encode() []byte {
@@ -67,7 +73,8 @@ func (d Digest) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, d.Sum[0])
 	b = binary.BigEndian.AppendUint64(b, d.Sum[1])
 	b = binary.BigEndian.AppendUint64(b, uint64(d.Usage.Count))
-	return binary.BigEndian.AppendUint64(b, uint64(d.Usage.Bytes))
+	b = binary.BigEndian.AppendUint64(b, uint64(d.Usage.Bytes))
+	return binary.BigEndian.AppendUint64(b, uint64(d.Usage.Metadata))
 }
 
 // decode reads a stored digest. A malformed one counts as empty: digests only guide comparisons, and Check
@@ -78,6 +85,7 @@ func decode(b []byte) (d Digest) {
 	}
 	d.Rows = int64(binary.BigEndian.Uint64(b[1:]))
 	d.Sum = [2]uint64{binary.BigEndian.Uint64(b[9:]), binary.BigEndian.Uint64(b[17:])}
-	d.Usage = Usage{int64(binary.BigEndian.Uint64(b[25:])), int64(binary.BigEndian.Uint64(b[33:]))}
+	d.Usage = Usage{int64(binary.BigEndian.Uint64(b[25:])), int64(binary.BigEndian.Uint64(b[33:])),
+		int64(binary.BigEndian.Uint64(b[41:]))}
 	return d
 }

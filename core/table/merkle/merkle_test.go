@@ -22,7 +22,7 @@ func hash(key, stored []byte) Digest {
 		return Digest{}
 	}
 	d := OfRow(key, stored, false)
-	d.Usage = Usage{1, int64(stored[0])}
+	d.Usage = Usage{1, int64(stored[0]), int64(len(key))}
 	return d
 }
 
@@ -214,10 +214,10 @@ func TestCheckAndBuild(t *testing.T) {
 }
 
 func TestStoredDigestIsGolden(t *testing.T) {
-	d := Digest{3, [2]uint64{1, 0xff}, Usage{2, -1}}
+	d := Digest{3, [2]uint64{1, 0xff}, Usage{2, -1, 5}}
 	got := d.encode()
-	want := "02" + "0000000000000003" + "0000000000000001" + "00000000000000ff" + "0000000000000002" +
-		"ffffffffffffffff"
+	want := "03" + "0000000000000003" + "0000000000000001" + "00000000000000ff" + "0000000000000002" +
+		"ffffffffffffffff" + "0000000000000005"
 	if fmt.Sprintf("%x", got) != want || decode(got) != d {
 		t.Errorf("%x, want %s", got, want)
 	}

@@ -38,10 +38,17 @@ func (t *Table[T]) digestOfRecord(key []byte, rec record) merkle.Digest {
 	}
 	d := merkle.OfRow(key, rec.Row, rec.Lacks)
 	if t.def.Usage != nil {
-		d.Usage = t.def.Usage(rec.Row)
+		d.Usage = t.def.Usage(key[min(len(key), rowkey.GroupLen+t.def.PKLen):], rec.Row)
 	}
 	return d
 }
+
+// rowOverhead approximates what the store needs for a row besides its sort key and value, in bytes.
+const rowOverhead = 128
+
+// RowCharge returns the number of bytes that quotas charge for a row with a sort key and an encoded value of
+// these lengths.
+func RowCharge(sortLen, valueLen int) int64 { return int64(rowOverhead + sortLen + valueLen) }
 
 func (t *Table[T]) tree(tx *Tx) merkle.Tree { return merkle.Tree{Writer: tx.w, Hash: t.digestOf} }
 

@@ -130,7 +130,7 @@ type Def[T any] struct {
 	// Usage returns what an encoded row stands for. Each transaction that changes rows adds it up, for any
 	// key range (Store.LocalUsage). It runs for every change, so it should pick fields (PickUint) and not
 	// decode. nil: rows stand for nothing.
-	Usage func(row []byte) merkle.Usage
+	Usage func(sort, row []byte) merkle.Usage
 	// Verify checks a stored row for what its encoding does not ensure. Check calls it. nil checks nothing.
 	Verify func(r *Reader, at Address, v T) error
 }

@@ -45,7 +45,8 @@ export default async function ({ text, from }) {
 export const bucketLink = b =>
   h("span", link(path`#bucket?name=${b.name}`, b.name), " ", b.public && state("warn", "public"));
 export const sizeOf = b =>
-  (b.usage ? size(b.usage.bytes) : "not known") + (b.quota_bytes ? " of " + size(b.quota_bytes) : "");
+  (b.usage ? size(b.quota_bytes ? b.usage.charged_bytes : b.usage.bytes) : "not known") +
+  (b.quota_bytes ? " of " + size(b.quota_bytes) : "");
 export const permissions = ["read", "write", "owner"];
 export const granted = grant => permissions.filter(p => grant?.[p]);
 export const keyOptions = keys => keys.map(k => [k.id, `${nameOf(k)} (${k.id})`]);

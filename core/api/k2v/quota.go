@@ -1,0 +1,19 @@
+package k2v
+
+import (
+	"granary/core/k2v"
+	"granary/core/quota"
+)
+
+// admitWrites denies writes that exceed a quota. Otherwise they count until done is called. A request that
+// only deletes does not consult the quotas.
+func (c *call) admitWrites(writes ...k2v.Write) (done func(), err error) {
+	var size quota.Size
+	for _, w := range writes {
+		size.Bytes += w.EstimateCharge()
+	}
+	if c.Quotas == nil || size.Bytes == 0 {
+		return func() {}, nil
+	}
+	return c.Quotas.Admit(c.ctx, quota.Write{Bucket: &c.bucket, Size: size})
+}
