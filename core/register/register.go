@@ -30,6 +30,8 @@ type Topology interface {
 	GlobalView() (migration.View, error)
 	// Describe names a node for people.
 	Describe(rt.NodeID) string
+	// HedgeDelay returns how long answers from nodes usually take at most.
+	HedgeDelay([]rt.NodeID) time.Duration
 	// Learn fetches the layout of another node.
 	Learn(context.Context, rt.NodeID) error
 }
@@ -49,19 +51,21 @@ type Config struct {
 // Registers gives a node access to the registers of its cluster, and makes it a voter. Safe for concurrent
 // use.
 type Registers struct {
-	env      rt.Env
-	store    kv.Store
-	clock    *hlc.Clock
-	stamp    func(key string, value []byte) hlc.Stamp
-	topology Topology
-	quorum   *quorum.Engine
-	endpoint *rpc.Endpoint
+	env           rt.Env
+	store         kv.Store
+	clock         *hlc.Clock
+	stamp         func(key string, value []byte) hlc.Stamp
+	topology      Topology
+	quorum        *quorum.Engine
+	endpoint      *rpc.Endpoint
+	expectedDelay quorum.ExpectedDelay
 }
 
 // New returns a node's registers and registers their methods with the endpoint.
 func New(c Config) *Registers {
 	r := &Registers{env: c.Env, store: c.Store, clock: c.Clock, stamp: c.Stamp, topology: c.Topology,
-		quorum: c.Quorum, endpoint: c.Endpoint}
+		quorum: c.Quorum, endpoint: c.Endpoint,
+		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay)}
 	rpc.Handle(c.Endpoint, methodPrepare, r.handlePrepare)
 	rpc.Handle(c.Endpoint, methodAccept, r.handleAccept)
 	rpc.Handle(c.Endpoint, methodStates, r.handleStates)
@@ -130,7 +134,7 @@ func (r *Registers) Transfer(ctx context.Context) error {
 
 var (
 	// errOvertaken means that a voter promised, or accepted, a greater ballot.
-	errOvertaken = errors.New("overtaken by another change")
+	errOvertaken = quorum.ErrPreempted
 	// errSuperseded means that a value went out, and another one was accepted after it. The second may or may
 	// not follow from the first, so a repetition could make the change twice.
 	errSuperseded = errors.New("another change came between")
@@ -268,7 +272,7 @@ func gather[R any](ctx context.Context, c *changing, bytes int64,
 	tally := quorum.NewTally(view, false)
 	c.last = tally
 	overtaken := false
-	for reply := range round.Gather(ctx, 0, tally) {
+	for reply := range round.GatherBallot(ctx, c.expectedDelay, tally) {
 		answer := reply.Answer(quorum.Stored)
 		if reply.Err == nil && !counts(reply.Node, reply.Value) {
 			overtaken, answer = true, quorum.Answer{Vote: quorum.Refused, Err: errOvertaken}
@@ -280,6 +284,9 @@ func gather[R any](ctx context.Context, c *changing, bytes int64,
 		return view, nil
 	case verdict == quorum.Exhausted && (overtaken || c.replanned(ctx, view, tally)):
 		return view, errOvertaken // by a new layout: try again with its voters
+	case verdict == quorum.Waiting && tally.Contested():
+		c.replanned(ctx, view, tally)
+		return view, errOvertaken
 	}
 	return view, c.missed(tally, round.Err())
 }

@@ -48,6 +48,7 @@ type testNode struct {
 
 func (c *testCluster) GlobalView() (migration.View, error)    { return c.view, nil }
 func (c *testCluster) Describe(id rt.NodeID) string           { return id.Short() }
+func (c *testCluster) HedgeDelay([]rt.NodeID) time.Duration   { return 2 * roundTrip }
 func (c *testCluster) Learn(context.Context, rt.NodeID) error { return nil }
 func (c *testCluster) route(p rt.NodeID) (rpc.Route, bool)    { return rpc.Route{Addr: c.addrs[p]}, true }
 

@@ -213,8 +213,9 @@ func (c *contest) offer(ctx context.Context, view migration.View, b Ballot) (see
 	accepted, refused, begun := map[rt.NodeID]bool{}, map[rt.NodeID]bool{}, c.env.Now()
 	quorate := func() bool { return set.Writes(func(n rt.NodeID) bool { return accepted[n] }) }
 	possible := func() bool { return set.Writes(func(n rt.NodeID) bool { return !refused[n] }) }
+	answered := func(n rt.NodeID) bool { return accepted[n] || refused[n] }
 	for round.Outstanding() > 0 && possible() && !(quorate() && len(refused) > 0) {
-		wait := begun + c.patience(set.Nodes, accepted, refused) - c.env.Now()
+		wait := begun + c.expectedDelay(set.Nodes, answered) - c.env.Now()
 		if wait <= 0 {
 			break
 		}
@@ -259,17 +260,6 @@ func (c *contest) offer(ctx context.Context, view migration.View, b Ballot) (see
 	c.env.Sometimes("a conditional write took one round", len(accepted) == len(set.Nodes))
 	c.learn(view, b, c.mine, accepted).Detach(0)
 	return nil, nil
-}
-
-// patience returns how long the nodes that have not answered usually take at most; 0 if none is connected.
-func (c *contest) patience(nodes []rt.NodeID, accepted, refused map[rt.NodeID]bool) time.Duration {
-	silent := slices.DeleteFunc(slices.Clone(nodes), func(n rt.NodeID) bool {
-		return accepted[n] || refused[n] || n != c.env.Self() && !c.endpoint.Connected(n)
-	})
-	if len(silent) == 0 {
-		return 0
-	}
-	return c.topology.HedgeDelay(silent)
 }
 
 // attempt finds the present state under a new ballot, judges it, and proposes.

@@ -68,7 +68,7 @@ func (d *decider) start(view migration.View, req replica.Ask) *quorum.Round[*fet
 func (d *decider) gather(ctx context.Context, view migration.View, round *quorum.Round[*fetchResponse],
 	f func(quorum.Reply[*fetchResponse])) error {
 	tally := quorum.NewTally(view, true)
-	for reply := range round.Gather(ctx, 0, tally) {
+	for reply := range round.GatherBallot(ctx, d.expectedDelay, tally) {
 		d.hear(reply)
 		answer := answerOfDecide(reply)
 		if tally.Add(reply.Node, answer); answer.Vote >= quorum.Stored {
@@ -81,7 +81,7 @@ func (d *decider) gather(ctx context.Context, view migration.View, round *quorum
 	}
 	d.causes = tally.Failures()
 	quorum.Learn(ctx, d.topology, d.causes, func() bool { return d.replanned(view) })
-	if verdict == quorum.RetryNewer || len(d.causes) == 0 {
+	if verdict == quorum.RetryNewer || verdict == quorum.Waiting && tally.Contested() || len(d.causes) == 0 {
 		return errPassed
 	}
 	return tally.Missed(d.subject, d.topology.Describe, false)

@@ -2,6 +2,7 @@ package table
 
 import (
 	"context"
+	"slices"
 
 	"granary/core/layout"
 	"granary/core/quorum"
@@ -89,7 +90,7 @@ func (t *Tables) resolve(ctx context.Context, f *Fetched, row RowQuery) (*Fetche
 			f.decided = now.Head.Conditional()
 			return f, err
 		}
-		wait, cancel := t.env.WithTimeout(ctx, t.topology.HedgeDelay(f.view.ReadSet().Nodes))
+		wait, cancel := t.env.WithTimeout(ctx, t.expectedDelay(f.view.ReadSet().Nodes, f.hasReplyOf))
 		more := f.More(wait)
 		cancel()
 		if !more {
@@ -99,6 +100,11 @@ func (t *Tables) resolve(ctx context.Context, f *Fetched, row RowQuery) (*Fetche
 	f.round.Close()
 	t.env.Sometimes("a read had a conditional write finished", true)
 	return (&decider{Tables: t, row: row, subject: f.subject}).settle(ctx)
+}
+
+// hasReplyOf reports whether the reply of a node has been joined.
+func (f *Fetched) hasReplyOf(node rt.NodeID) bool {
+	return slices.ContainsFunc(f.replies, func(r quorum.Reply[*fetchResponse]) bool { return r.Node == node })
 }
 
 // conclusive reports whether the replies are as good as those of a monotonic read: nothing is open, and a

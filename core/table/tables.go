@@ -51,18 +51,19 @@ type Config struct {
 type Tables struct {
 	*replica.Store
 	*repair.Repairer
-	env      rt.Env
-	store    kv.Store
-	clock    *hlc.Clock
-	topology Topology
-	quorum   *quorum.Engine
-	endpoint *rpc.Endpoint
-	group    *rt.Group
-	fetchers map[string]Fetcher
-	pruners  map[string]func(*Fetched)
-	compares *rt.Semaphore
-	lease    *lease
-	finisher *finisher
+	env           rt.Env
+	store         kv.Store
+	clock         *hlc.Clock
+	topology      Topology
+	quorum        *quorum.Engine
+	endpoint      *rpc.Endpoint
+	expectedDelay quorum.ExpectedDelay
+	group         *rt.Group
+	fetchers      map[string]Fetcher
+	pruners       map[string]func(*Fetched)
+	compares      *rt.Semaphore
+	lease         *lease
+	finisher      *finisher
 
 	collector *gc.Collector
 	gc        GC
@@ -103,7 +104,8 @@ func New(c Config) *Tables {
 		Topology: c.Topology, Quorum: c.Quorum, Endpoint: c.Endpoint, Jobs: c.Jobs, Group: c.Group})
 	t := &Tables{Store: rows, Repairer: repairer, env: c.Env, store: rows.KV(), clock: c.Clock,
 		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group,
-		fetchers: map[string]Fetcher{}, pruners: map[string]func(*Fetched){},
+		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),
+		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*Fetched){},
 		compares: rt.NewSemaphore(c.Env, comparesMax), gc: c.GC}
 	rpc.Handle(c.Endpoint, methodWrite, t.handleWrite)
 	rpc.Handle(c.Endpoint, methodFetch, t.handleFetch)

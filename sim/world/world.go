@@ -73,6 +73,8 @@ type Machine struct {
 	Program membership.Program
 	// Encrypted is what it tells others of its disks from its next start on.
 	Encrypted bool
+	// SyncDelay is added to every commit of its store.
+	SyncDelay time.Duration
 	boots     int
 	wall      time.Duration
 	sync      error  // if not nil, the error of the next sync of the store
@@ -163,7 +165,7 @@ func (w *World) open(m *Machine, env *sched.Env) (*node.Node, error) {
 		return nil, err
 	}
 	var store kv.Store = memkv.Open(env, m.kv, memkv.Options{
-		Latency: func(int, int64) time.Duration { return w.opts.Commit },
+		Latency: func(int, int64) time.Duration { return w.opts.Commit + m.SyncDelay },
 		Sync:    func() error { return m.sync },
 		Failed:  func(error) { w.Kill(m) },
 	})
