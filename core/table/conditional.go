@@ -154,7 +154,7 @@ func (c *contest) propose(b Ballot, f *Fetched) error {
 	if err != nil {
 		return err
 	}
-	head := now.Base(f.purged).Next(b.Stamp, c.ID)
+	head := now.Next(f.purged, b.Stamp, c.ID)
 	rows, err := c.Make(head)
 	c.mine, c.slow = &replica.Proposal{Ballot: b, Head: head, Rows: rows}, false
 	return err

@@ -12,6 +12,7 @@ import (
 
 	"granary/core/codec"
 	"granary/core/hlc"
+	"granary/core/layout"
 	"granary/core/quorum"
 	"granary/core/table/replica"
 	"granary/core/table/rowkey"
@@ -235,6 +236,31 @@ func TestConditionalIsLinearizable(t *testing.T) {
 	}
 }
 
+// TestConditionalAcrossPurgeMarks checks linearizability while each replica raises its purge mark at times of
+// its own, so that concurrent writes after a deletion begin different chains.
+func TestConditionalAcrossPurgeMarks(t *testing.T) {
+	for seed := range uint64(60) {
+		c := newTestCluster(t, seed, false)
+		random, mark := c.s.Rand("purge marks"), c.stamp().Add(-time.Hour)
+		for i := range 50 {
+			n := c.nodes[random.IntN(3)]
+			c.s.After(time.Duration(i)*200*time.Millisecond, func() {
+				n.env.Go("purge", func() {
+					err := n.tables.AdoptPurge(n.env.Background(), layout.PrefixOf(markPK), mark+hlc.Stamp(i))
+					if err != nil {
+						t.Error(err)
+					}
+				})
+			})
+		}
+		history := c.fight(ReadAfterWrite, false)
+		if got := porcupine.CheckOperationsTimeout(lockModel, history, time.Minute); got != porcupine.Ok {
+			t.Fatalf("seed %d: %s: %v", seed, got, history)
+		}
+		c.s.Stop()
+	}
+}
+
 // TestConditionalRounds: an uncontended conditional write takes one round trip, and so does one whose
 // condition is false. With a node cut off it takes two.
 func TestConditionalRounds(t *testing.T) {
@@ -309,7 +335,7 @@ func (c *testCluster) hold(n *testNode, holder byte) lock {
 func (c *testCluster) accept(holder byte, at ...*testNode) {
 	c.t.Helper()
 	b := Ballot{Stamp: c.stamp(), ID: [16]byte{holder}}
-	head := replica.State{Gone: true}.Base(0).Next(b.Stamp, b.ID)
+	head := replica.State{Gone: true}.Next(0, b.Stamp, b.ID)
 	for _, n := range at {
 		c.do(n, func(ctx context.Context) {
 			row, err := n.locks.Row(lockRow.Sort, lock{Head: head, Holder: holder})

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"testing"
 	"time"
 
@@ -15,6 +16,9 @@ import (
 	"granary/core/node"
 	"granary/core/quorum"
 	"granary/core/rt"
+	"granary/core/table"
+	"granary/core/table/gc"
+	"granary/core/table/repair"
 	"granary/netsim"
 )
 
@@ -134,6 +138,35 @@ func TestContentionWithFaultyReplica(t *testing.T) {
 				}
 			}
 			w.Close()
+		}
+	}
+}
+
+// TestLosersAfterCollection races for new keys in a bucket whose replicas have different purge marks, as they
+// do for a while after every collection of tombstones. Every loser must still learn that it lost.
+func TestLosersAfterCollection(t *testing.T) {
+	const rtt = time.Millisecond
+	o := zoneOptions(2, rtt)
+	o.GC = table.GC{WriteMax: time.Minute, Every: 10 * time.Second}
+	w, c := withBucket(t, o)
+	c.do("PUT", "/photos/old", nil)
+	c.do("DELETE", "/photos/old", nil)
+	w.mustRun(t, time.Second)
+	collected := func(m *Machine) bool { return len(m.rowsOf(table.Object)) == 0 }
+	for !slices.ContainsFunc(w.Machines, collected) && w.Sched.Now() < 10*time.Minute {
+		w.mustRun(t, 100*time.Millisecond)
+	}
+	for _, m := range w.Machines {
+		m.Node.Jobs().Find(gc.Job).Pause()
+		m.Node.Jobs().Find(repair.AntiEntropyJob).Pause()
+	}
+	if n := len(slices.DeleteFunc(slices.Clone(w.Machines), collected)); n != 1 && n != 2 {
+		t.Fatalf("%d of 3 replicas have the tombstone: the purge marks do not differ", n)
+	}
+	for i := range 100 {
+		_, err := w.raceToCreate(c.createObject, fmt.Sprint("name-", i), 3*rtt, 0, 1, 2, 0, 1)
+		if err != nil {
+			t.Errorf("race %d: %v", i, err)
 		}
 	}
 }

@@ -138,13 +138,22 @@ type State struct {
 	Decided Ballot // see Def.Decided
 }
 
-// Base returns the head that a new state has to follow. purged is the purge mark: whatever was deleted up to
-// it must lose against the new state, also where its tombstone is gone.
-func (s State) Base(purged hlc.Stamp) Head {
-	if nothing := (Head{Stamp: purged, ID: lastID}); s.Gone && s.Head.Compare(nothing) < 0 {
-		return nothing
+// Next returns the head of a conditional write that replaces the state, as [Head.Next] does.
+//
+// purged is the purge mark. Whatever was deleted up to it must lose against the new state, also where its
+// tombstone is gone. So a write that follows such a deletion begins a new chain at the purge mark. It still
+// records the conditional writes after the mark, whose coordinators may be waiting for their outcome.
+func (s State) Next(purged, stamp hlc.Stamp, id [16]byte) Head {
+	mark := Head{Stamp: purged, ID: lastID}
+	if !s.Gone || s.Head.Compare(mark) >= 0 {
+		return s.Head.Next(stamp, id)
 	}
-	return s.Head
+	if s.Head.Stamp <= purged {
+		return mark.Next(stamp, id)
+	}
+	next := mark.Next(max(stamp, s.Head.Stamp+1), id)
+	copy(next.Past[:], s.Head.history())
+	return next
 }
 
 // Admits reports whether a proposed head follows the state.

@@ -45,7 +45,8 @@ type Chain struct {
 	Root Ballot `cbor:"1,keyasint"`
 	Base Ballot `cbor:"2,keyasint"`
 	// Past has the beginnings of the ids of the last states before Base, the newest first. So a write that
-	// was overtaken by others finds out whether it happened.
+	// was overtaken by others finds out whether it happened. If Base is a purge mark, these are the states
+	// that the mark stands in for: see [State.Next].
 	Past [12][8]byte `cbor:"3,keyasint"`
 }
 
@@ -90,17 +91,36 @@ func (h Head) Next(stamp hlc.Stamp, id [16]byte) Head {
 	return next
 }
 
-// Fate says what became of a proposal that followed a state of the same chain, from a later state of that.
-// known is false if too many others came between.
+// history returns the id prefixes of h and of the states before it, newest first. Zeros follow the oldest one
+// if the history is complete.
+func (h Head) history() [][8]byte {
+	return append([][8]byte{[8]byte(h.ID[:8]), [8]byte(h.Base.ID[:8])}, h.Past[:]...)
+}
+
+// Fate reports whether a proposal was decided, given the state h that a write quorum holds after a higher
+// ballot was prepared. known is false if a plain write came between, or too many conditional ones.
+//
+// The two may have different roots without any plain write, since replicas raise their purge marks at
+// different times. A write that a purge mark covers is older than any request in progress, so it cannot have
+// replaced the proposal.
 func (h Head) Fate(proposed Head) (happened, known bool) {
-	if !h.Conditional() || h.Root != proposed.Root {
+	replaced := [8]byte(proposed.Base.ID[:8])
+	switch {
+	case !h.Conditional():
 		return false, false
+	case h.Root == proposed.Root:
+	case h.Compare(proposed) < 0: // the state would be at least the proposal
+		return false, true
+	case h.Root.ID != lastID || proposed.Stamp <= h.Root.Stamp:
+		return false, false
+	case proposed.Base.ID == lastID:
+		replaced = proposed.Past[0]
 	}
-	for _, id := range append([][8]byte{[8]byte(h.ID[:8]), [8]byte(h.Base.ID[:8])}, h.Past[:]...) {
+	for _, id := range h.history() {
 		switch id {
 		case [8]byte(proposed.ID[:8]):
 			return true, true
-		case [8]byte(proposed.Base.ID[:8]):
+		case replaced, [8]byte{}:
 			return false, true
 		}
 	}
