@@ -60,5 +60,5 @@ func (s *Store) RefRow(h Hash, o Owner) (row table.Row, err error) {
 
 // Keep stores a block here, as a call of its coordinator does.
 func (s *Store) Keep(ctx context.Context, h Hash, data []byte, ref table.Row, p migration.Plan) error {
-	return s.keep(ctx, h, append(data, 0), ref, p)
+	return s.keep(ctx, h, append(data, 0), func() {}, ref, p)
 }

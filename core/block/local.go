@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"sync"
 
 	"granary/core/kv"
 	"granary/core/migration"
@@ -64,7 +65,13 @@ func (s *Store) present(h Hash) (ok bool, err error) {
 
 // keep stores a block, already verified, and its reference, both durable. It checks the plan against the
 // fence before it writes the file, and again in the transaction of the reference.
-func (s *Store) keep(ctx context.Context, h Hash, stored []byte, ref table.Row, p migration.Plan) error {
+//
+// keep calls release once, as soon as it no longer needs stored. That is before the transaction, which cannot
+// be cancelled and would hold the caller's buffer for as long as the commit takes.
+func (s *Store) keep(ctx context.Context, h Hash, stored []byte, release func(), ref table.Row,
+	p migration.Plan) error {
+	var once sync.Once
+	defer once.Do(release)
 	err := s.withHash(ctx, h, func() error {
 		err := s.kv.View(func(r kv.Reader) error { _, err := migration.AdmitWrite(s.env, r, p); return err })
 		if err != nil {
@@ -76,6 +83,7 @@ func (s *Store) keep(ctx context.Context, h Hash, stored []byte, ref table.Row, 
 		}
 		if have {
 			s.env.Sometimes("second copy of a block skipped", true)
+			once.Do(release)
 			return s.record(ctx, h, -1, ref, p)
 		}
 		if err := s.room(); err != nil {
@@ -84,6 +92,7 @@ func (s *Store) keep(ctx context.Context, h Hash, stored []byte, ref table.Row, 
 		if err := s.disk.Write(ctx, h, stored); err != nil {
 			return fmt.Errorf("store block %v: %w", h, err)
 		}
+		once.Do(release)
 		err = s.record(ctx, h, len(stored), ref, p)
 		if errors.Is(err, ErrReferenceDeleted) || errors.Is(err, migration.ErrOldLayout) {
 			// nothing was recorded, so the file must go too

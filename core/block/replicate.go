@@ -62,12 +62,15 @@ func (s *Store) replicateTo(ctx context.Context, c *replication, view migration.
 			if c.held == nil {
 				return struct{}{}, s.referAt(ctx, c, to, view.Plan())
 			}
-			defer c.held.Release()
-			defer ended[slices.Index(targets, to)].Store(true)
+			release := func() {
+				ended[slices.Index(targets, to)].Store(true)
+				c.held.Release()
+			}
 			if err := s.delayExtraCopy(ctx, view, targets, to); err != nil {
+				release()
 				return struct{}{}, err
 			}
-			return struct{}{}, s.keepAt(ctx, c, to, view.Plan())
+			return struct{}{}, s.keepAt(ctx, c, to, view.Plan(), release)
 		})
 	tally := quorum.NewTally(view, false)
 	for reply := range round.Gather(ctx, 0, tally) {
@@ -98,11 +101,13 @@ func (s *Store) stuck(targets []rt.NodeID, ended []atomic.Bool) bool {
 	return open > 0 && silent == open
 }
 
-// keepAt stores block and reference at one replica.
-func (s *Store) keepAt(ctx context.Context, c *replication, to rt.NodeID, p migration.Plan) error {
+// keepAt stores block and reference at one replica. It calls release when it no longer needs c.raw.
+func (s *Store) keepAt(ctx context.Context, c *replication, to rt.NodeID, p migration.Plan,
+	release func()) error {
 	if to == s.env.Self() {
-		return s.keep(ctx, c.hash, c.raw, c.row, p)
+		return s.keep(ctx, c.hash, c.raw, release, c.row, p)
 	}
+	defer release()
 	return s.send(ctx, to, c.hash, c.raw, c.row, p)
 }
 

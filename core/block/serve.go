@@ -24,7 +24,7 @@ func (s *Store) handlePut(ctx context.Context, _ rt.NodeID, req *putRequest, bod
 	if err := s.codecs.verify(ctx, stored, req.Hash); err != nil {
 		return nil, rpc.Body{}, err
 	}
-	return nil, rpc.Body{}, s.keep(ctx, req.Hash, stored, req.Ref, req.Plan)
+	return nil, rpc.Body{}, s.keep(ctx, req.Hash, stored, func() {}, req.Ref, req.Plan)
 }
 
 func (s *Store) handleRefer(ctx context.Context, _ rt.NodeID, req *putRequest) (*putResponse, error) {

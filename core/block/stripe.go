@@ -118,7 +118,7 @@ func (s *Store) handleStripe(ctx context.Context, from rt.NodeID, req *stripeReq
 	}
 	stored := buf.Data[:t.size]
 	if err = s.codecs.verify(ctx, stored, t.hash); err == nil {
-		err = s.keep(ctx, t.hash, stored, t.ref, req.Plan)
+		err = s.keep(ctx, t.hash, stored, func() {}, t.ref, req.Plan)
 	}
 	t.result.Set(struct{}{}, err)
 	return nil, err

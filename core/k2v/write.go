@@ -207,7 +207,7 @@ func (s *Store) send(ctx context.Context, g *group, earlier bool) error {
 	for i, node := range nodes {
 		limit, _ := s.env.Remaining(ctx)
 		actx, cancel := s.env.WithTimeout(ctx, limit/time.Duration(min(2, len(nodes)-i)))
-		resp, err := methodStore.Call(actx, s.endpoint, node, req)
+		resp, err := s.callStore(actx, node, req)
 		cancel()
 		switch {
 		case err == nil && len(resp.Written) == len(g.index):
@@ -232,6 +232,16 @@ func (s *Store) send(ctx context.Context, g *group, earlier bool) error {
 	}
 	s.quorum.Missed("k2v write")
 	return missed
+}
+
+// callStore sends writes to a replica, and returns when ctx ends at the latest. A call to this node would run
+// in the caller's task, where a slow commit would keep it from trying the next replica.
+func (s *Store) callStore(ctx context.Context, node rt.NodeID, req *storeRequest) (*storeResponse, error) {
+	call := func() (*storeResponse, error) { return methodStore.Call(ctx, s.endpoint, node, req) }
+	if node != s.env.Self() {
+		return call()
+	}
+	return rt.Await(ctx, s.group, "k2v local write", call)
 }
 
 // outdated learns the layout of a node that refused this node's, and reports whether a group must be

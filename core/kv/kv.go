@@ -46,8 +46,10 @@ type Store interface {
 	// updates before it. If f returns an error or panics, none of its writes is applied, and Update returns
 	// the error. Other updates of the same commit are not affected.
 	//
-	// f must be short and must not wait. It runs at most once, on a task of the store. If ctx ends first,
-	// Update returns ctx's error. If f has not begun by then it never runs; else the outcome is unknown.
+	// f must be short and must not wait. It runs at most once, on a task of the store. If ctx ends before f
+	// has begun, Update returns ctx's error and f never runs. Once f has begun, Update waits for the commit
+	// regardless of ctx, so f may write to the caller's variables. A caller that must meet a deadline while
+	// the disk is slow calls Update through rt.Await.
 	//
 	// Errors: ErrClosed, ErrFailed, ctx's, f's, and rt.PanicError.
 	Update(ctx context.Context, f func(Writer) error) error

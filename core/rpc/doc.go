@@ -17,7 +17,8 @@
 //     ErrUnanswered ends a call that its caller does not wait for, see CallWide.
 //  4. A call to the node itself runs the handler at once in the caller's task and encodes nothing: request
 //     and answer are shared. Neither side changes a message once it was handed over. Config.EncodeSelf, set
-//     by the simulator for a share of its runs, sends copies instead.
+//     by the simulator for a share of its runs, sends copies instead. Such a call returns only with its
+//     handler, which may wait for a commit after the context has ended.
 //  5. Every message carries the sender's clock stamp and layout version, and merges into the receiver's clock
 //     before anything else is done with it.
 //  6. [Config] limits all memory. Beyond a limit, senders wait, and receivers answer ErrOverloaded.

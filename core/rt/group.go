@@ -129,6 +129,20 @@ func Each(ctx context.Context, env Env, name string, tasks, n int,
 	return cmp.Or(g.Wait(), cmp.Or(errs...))
 }
 
+// Await runs f as a task of g and returns its result. If ctx ends first, Await returns ctx's error and f
+// continues, so f must not share variables with the caller. It is for work that may not return when its
+// context ends, such as a transaction that has begun.
+func Await[R any](ctx context.Context, g *Group, name string, f func() (R, error)) (R, error) {
+	done := NewFuture[R](g.env)
+	g.Go(name, func(context.Context) error {
+		var result R
+		err := Guard(g.env, name, func() (err error) { result, err = f(); return err })
+		done.Set(result, err)
+		return nil
+	})
+	return done.Get(ctx)
+}
+
 // Cancel ends the context of the tasks.
 func (g *Group) Cancel() { g.cancel() }
 

@@ -92,11 +92,14 @@ func (c *Committer) Update(ctx context.Context, f func(kv.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	if err := u.done.Park(ctx); err != nil && u.state.Load() != answered {
-		u.state.CompareAndSwap(queued, abandoned)
-		return err
-	} else if err != nil {
-		return u.err // answered at the same moment
+	if err := u.done.Park(ctx); err != nil {
+		if u.state.CompareAndSwap(queued, abandoned) {
+			return err
+		}
+		// f has begun. It may still be writing to the caller's variables, and its commit may succeed.
+		if err := u.done.Park(rt.Forever); err != nil {
+			return err
+		}
 	}
 	err = u.err
 	c.lock.Lock()

@@ -114,7 +114,7 @@ func TestLatency(t *testing.T) {
 	})
 }
 
-// An update whose context ends in the queue never runs. One that has begun has an unknown outcome.
+// An update whose context ends in the queue never runs. One that has begun returns the result of its commit.
 func TestGivingUp(t *testing.T) {
 	run(t, func(env *sched.Env, e *engine, c *group.Committer) {
 		ran := map[string]bool{}
@@ -126,19 +126,19 @@ func TestGivingUp(t *testing.T) {
 			})
 		}
 		g := rt.NewGroup(env, env.Background())
-		short := func(name string) {
+		short := func(name string, want error, committed bool) {
 			g.Go(name, func(ctx context.Context) error {
 				ctx, cancel := env.WithTimeout(ctx, 100*time.Microsecond)
 				defer cancel()
-				if err := put(ctx, name); !errors.Is(err, context.DeadlineExceeded) {
-					t.Errorf("%s: %v", name, err)
+				if err := put(ctx, name); !errors.Is(err, want) || (c.Stats().Commits > 0) != committed {
+					t.Errorf("%s: %v after %d commits, want %v", name, err, c.Stats().Commits, want)
 				}
 				return nil
 			})
 		}
-		short("started")
+		short("started", nil, true)
 		env.Sleep(env.Background(), 10*time.Microsecond)
-		short("queued")
+		short("queued", context.DeadlineExceeded, false)
 		g.Wait()
 		if err := put(env.Background(), "last"); err != nil {
 			t.Error(err)

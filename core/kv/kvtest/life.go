@@ -64,6 +64,16 @@ func cancelled(t *testing.T, env rt.Env, s kv.Store) {
 	}
 	update(t, env, s, func(w kv.Writer) { w.Put([]byte("next"), nil) })
 	view(t, s, func(r kv.Reader) { want(t, "view", dump(r, nil, nil), "next=") })
+
+	ctx, cancel = env.WithCancel(env.Background())
+	err = s.Update(ctx, func(w kv.Writer) error {
+		cancel()
+		w.Put([]byte("begun"), nil)
+		return nil
+	})
+	if err != nil || s.Stats().Queued != 0 {
+		t.Errorf("update whose context ended after it had begun: %v, %+v; want it committed", err, s.Stats())
+	}
 }
 
 func stats(t *testing.T, env rt.Env, s kv.Store) {

@@ -35,6 +35,7 @@ func Run(t *testing.T, h Harness) {
 		{"mutex excludes", mutexExcludes},
 		{"future wakes everybody once", futureAll},
 		{"group joins, keeps the first error, survives a panic", groupJoins},
+		{"await returns the result, or leaves the task behind", awaitLeaves},
 		{"each piece of work is done, so many at once", eachDone},
 		{"a worker runs again after a panic, until it ends", groupKeeps},
 		{"streams are independent", streamsIndependent},
@@ -284,6 +285,25 @@ func futureAll(t *testing.T, env rt.Env) {
 	if !f.Set("x", nil) || f.Set("y", nil) || !f.Done() {
 		t.Error("the first Set must win, and only it")
 	}
+	if err := g.Wait(); err != nil {
+		t.Error(err)
+	}
+}
+
+func awaitLeaves(t *testing.T, env rt.Env) {
+	g, release := rt.NewGroup(env, env.Background()), env.NewWaiter()
+	ctx, cancel := env.WithCancel(env.Background())
+	if v, err := rt.Await(ctx, g, "quick", func() (int, error) { return 7, nil }); v != 7 || err != nil {
+		t.Errorf("await: got %d, %v", v, err)
+	}
+	_, err := rt.Await(ctx, g, "slow", func() (int, error) {
+		cancel()
+		return 0, release.Park(rt.Forever)
+	})
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("await with a cancelled context: %v", err)
+	}
+	release.Unpark()
 	if err := g.Wait(); err != nil {
 		t.Error(err)
 	}
