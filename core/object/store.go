@@ -198,8 +198,9 @@ func (s *Store) commitAs(ctx context.Context, b bucket.BucketID, k Key, v versio
 				return v.tried.rows(s, k, v)
 			})
 		}}}})
-	v.Stamp = stamp
-	return v.info(k), err
+	written := v // a cancelled write goes on, and still reads v
+	written.Stamp = stamp
+	return written.info(k), err
 }
 
 // doubted is the error of a commit that some replicas refused because it came too late, or because the

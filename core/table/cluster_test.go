@@ -50,6 +50,7 @@ type testNode struct {
 	full   error // why there is no room
 	// waited is how far the compliance clock is ahead of the time since the start.
 	waited time.Duration
+	commit time.Duration // how long a commit of the store takes
 }
 
 // topologyOf is a Topology that never changes.
@@ -131,7 +132,8 @@ func (c *testCluster) boot(network *simnet.Net, name string, id rpc.Identity,
 	tr.Admit(func(rt.NodeID) bool { return true })
 	n.env.Go("boot", func() {
 		n.image = memkv.NewImage()
-		n.store = memkv.Open(n.env, n.image, memkv.Options{})
+		n.store = memkv.Open(n.env, n.image, memkv.Options{
+			Latency: func(int, int64) time.Duration { return n.commit }})
 		clock := hlc.New(n.env, 0, func(context.Context, hlc.Stamp) error { return nil })
 		cfg := rpc.DefaultConfig()
 		cfg.Clock = clock

@@ -41,7 +41,8 @@ const (
 // WriteIf writes a row if Judge accepts its present state, and returns the head of the new state.
 //
 // Conditional writes of a row are linearizable, with each other and with plain writes. If Judge refuses, that
-// was right at a time between call and return, and nothing was written.
+// was right at a time between call and return, and nothing was written. Judge and Make do not run after
+// WriteIf has returned, although a cancelled write continues with the proposal that it has made.
 //
 // Errors: that of Judge; *Refusal; ErrConflict; *quorum.Error, with quorum.ErrUnknown if the write may have
 // happened, or may yet.
@@ -53,6 +54,8 @@ func (t *Tables) WriteIf(ctx context.Context, c Conditional) (Head, error) {
 		head Head
 		err  error
 	}
+	c, revoke := c.revocable(t.env)
+	defer revoke()
 	r, sent, err := outlive(ctx, t, func(ctx context.Context) (r result) {
 		d := decider{Tables: t, row: c.Row, subject: c.Subject}
 		r.head, r.err = (&contest{decider: d, Conditional: c}).run(ctx)

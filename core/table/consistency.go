@@ -152,14 +152,15 @@ func (f *Fetched) bring() error {
 	if err != nil || len(rest) == len(f.view.Targets()) { // none has merged it yet
 		return err
 	}
-	for _, reply := range f.replies {
-		if !slices.Contains(rest, reply.Node) || !f.tables.compares.TryAcquire(1) {
+	t, pk, replies := f.tables, f.pk, f.replies // the tasks must not read f, which gets further replies
+	for _, reply := range replies {
+		if !slices.Contains(rest, reply.Node) || !t.compares.TryAcquire(1) {
 			continue
 		}
-		f.tables.group.Go("bring decided row", func(ctx context.Context) error {
-			defer f.tables.compares.Release(1)
-			if err := f.offer(ctx, reply.Node); err != nil {
-				f.tables.env.Debug("a replica did not pull a decided row", "err", err)
+		t.group.Go("bring decided row", func(ctx context.Context) error {
+			defer t.compares.Release(1)
+			if err := t.offerReplies(ctx, pk, replies, reply.Node); err != nil {
+				t.env.Debug("a replica did not pull a decided row", "err", err)
 			}
 			return nil
 		})
@@ -168,24 +169,34 @@ func (f *Fetched) bring() error {
 }
 
 // offer has a replica pull the rows from the replicas that replied. It takes rows up to its closed timestamp
-// from no reader.
+// from no reader. The replica may be this node, so the reader does not wait for its commit beyond ctx.
 func (f *Fetched) offer(ctx context.Context, to rt.NodeID) error {
-	f.tables.env.Sometimes("a reader offered old rows", true)
-	for _, reply := range f.replies {
+	t, pk, replies := f.tables, f.pk, f.replies
+	_, err := rt.Await(ctx, t.group, "offer rows", func() (struct{}, error) {
+		return struct{}{}, t.offerReplies(ctx, pk, replies, to)
+	})
+	return err
+}
+
+// offerReplies has the replica to pull the rows of each reply from the replica that sent it.
+func (t *Tables) offerReplies(ctx context.Context, pk []byte, replies []quorum.Reply[*fetchResponse],
+	to rt.NodeID) error {
+	t.env.Sometimes("a reader offered old rows", true)
+	for _, reply := range replies {
 		var keys [][]byte
 		for _, row := range reply.Value.Rows {
-			s, err := f.tables.Registry().Schema(row.Table)
+			s, err := t.Registry().Schema(row.Table)
 			if err != nil {
 				return err
 			}
 			if !s.Derived() {
-				keys = append(keys, replica.NewReader(nil, f.pk).KeyOf(row.Table, row.Sort))
+				keys = append(keys, replica.NewReader(nil, pk).KeyOf(row.Table, row.Sort))
 			}
 		}
 		if reply.Node == to || len(keys) == 0 {
 			continue
 		}
-		if err := f.tables.Offer(ctx, to, reply.Node, keys); err != nil {
+		if err := t.Offer(ctx, to, reply.Node, keys); err != nil {
 			return err
 		}
 	}

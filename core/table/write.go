@@ -17,7 +17,8 @@ import (
 // Item is a part of a write that is acknowledged on its own.
 type Item struct {
 	// Voted makes the rows that depend on the stamp, the voted one last. A retry calls it again with a higher
-	// stamp. nil: the item has no such rows.
+	// stamp, even after a cancelled Write has returned, so the caller must not change what it reads. nil: the
+	// item has no such rows.
 	Voted func(hlc.Stamp) ([]Row, error)
 	// Unvoted says that replicas do not vote on these rows. They only check that the stamp is not too old.
 	Unvoted bool
