@@ -13,7 +13,7 @@ PACKAGE := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) run -trimpath ./prod/packa
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
 
 .PHONY: run test check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients figures latency latency-real \
-	test-failpoints crash fuzz release reproducible package check-package check-console console-speed
+	test-failpoints race crash fuzz release reproducible package check-package check-console console-speed
 
 run: ## a store on this machine, S3 on 127.0.0.1:3900
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
@@ -61,6 +61,11 @@ sim-cover: ## choose the seeds of sim-fixed again, from a new campaign
 e2e: ## real processes, driven by real clients, with one being killed
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench/e2e -granary $(BIN)/granary
+
+race: ## the race detector on the tests of prod, and on three nodes under a load with cancelled requests
+	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
+	$(GO) test -race -vet=off -timeout 20m ./prod/...
+	$(GO) run ./bench/race -granary $(BIN)/granary-race
 
 mutants: ## protocol steps broken on purpose, each of which a test must notice
 	$(GO) run ./sim/cmd/mutants
