@@ -186,6 +186,9 @@ func (c *claimV2) checkTime(now time.Time) error {
 	if err != nil || seconds < 0 {
 		return c.malformed("Expires", "give the seconds from 1970 to the end")
 	}
+	if seconds > now.Add(ExpiresMax).Unix() {
+		return c.malformed("Expires", "a presigned URL may be valid for at most 7 days (604800 seconds)")
+	}
 	if end := time.Unix(seconds, 0).UTC(); now.After(end) {
 		return refuse(ErrExpired, "presigned URL", "it ended at "+end.Format(time.RFC3339))
 	}

@@ -145,7 +145,7 @@ func TestBadLinksV2(t *testing.T) {
 			"AccessDenied"},
 		{"unsigned parameter", query("versionId", "max-parts=1&versionId"), ErrUnsignedParameter,
 			"AccessDenied"},
-		{"later end", query("Expires=1", "Expires=2"), ErrSignature, "SignatureDoesNotMatch"},
+		{"later end", query("Expires=11750", "Expires=11751"), ErrSignature, "SignatureDoesNotMatch"},
 		{"no end", query("Expires=", "Y="), ErrMalformedAuthorization, "AuthorizationQueryParametersError"},
 		{"end twice", query("Expires=", "Expires=9999999999&Expires="), ErrMalformedAuthorization,
 			"AuthorizationQueryParametersError"},
@@ -184,6 +184,18 @@ func TestBadLinksV2(t *testing.T) {
 	split := linkV2("GET", "/b/k", "response-expires=1%26versionId=2", "/b/k?response-expires=1&versionId=2")
 	if _, err := v2Verifier(SigV2All).Verify(split, v2Time, docLookup); !errors.Is(err, ErrMalformedURI) {
 		t.Errorf("a value that reads as another parameter: %v", err)
+	}
+}
+
+// TestLinkLifetimeV2: as with Version 4, a presigned URL is not valid for more than seven days.
+func TestLinkLifetimeV2(t *testing.T) {
+	end := v2Time.Add(time.Hour) // of linkV2
+	for ahead, want := range map[time.Duration]error{ExpiresMax: nil,
+		ExpiresMax + time.Second: ErrMalformedAuthorization} {
+		_, err := v2Verifier(SigV2Links).Verify(linkV2("GET", "/b/k", "", "/b/k"), end.Add(-ahead), docLookup)
+		if !errors.Is(err, want) {
+			t.Errorf("%v before its end: %v, want %v", ahead, err, want)
+		}
 	}
 }
 
