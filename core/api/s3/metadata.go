@@ -92,7 +92,7 @@ func (c *call) objectHeaders(info *object.Info) {
 			c.set(overrides[i].header, value)
 		}
 	}
-	if active(h["Content-Type"][0]) {
+	if !isHarmlessType(h["Content-Type"][0]) {
 		c.set("Content-Security-Policy", sandbox)
 	}
 }
@@ -102,11 +102,21 @@ func (c *call) objectHeaders(info *object.Info) {
 const sandbox = "sandbox allow-downloads allow-forms allow-modals allow-popups " +
 	"allow-popups-to-escape-sandbox allow-scripts allow-top-navigation-by-user-activation"
 
-// active reports whether a browser may run scripts in content of a type: HTML, and all kinds of XML, as SVG.
-func active(contentType string) bool {
-	typ := strings.ToLower(contentType)
-	return slices.ContainsFunc([]string{"html", "xml", "xsl"},
-		func(kind string) bool { return strings.Contains(typ, kind) })
+// harmlessTypes are the media types in which browsers run no scripts of the endpoint's origin. They are
+// served without a sandbox, because some browsers would not display a PDF or play a video in one.
+var harmlessTypes = []string{
+	"application/json", "application/octet-stream", "application/pdf", "binary/octet-stream", "text/plain",
+	"audio/aac", "audio/flac", "audio/mp4", "audio/mpeg", "audio/ogg", "audio/wav", "audio/webm",
+	"image/avif", "image/bmp", "image/gif", "image/jpeg", "image/png", "image/webp", "image/x-icon",
+	"video/mp4", "video/mpeg", "video/ogg", "video/quicktime", "video/webm",
+}
+
+// isHarmlessType reports whether a Content-Type is one of harmlessTypes. A value with a comma is not, because
+// browsers read it as a list and use the last type.
+func isHarmlessType(contentType string) bool {
+	typ, _, _ := strings.Cut(contentType, ";")
+	return !strings.Contains(contentType, ",") &&
+		slices.Contains(harmlessTypes, strings.ToLower(strings.Trim(typ, " \t")))
 }
 
 // validators sets the headers for caches: ETag and time.
