@@ -181,13 +181,23 @@ func (l *versionsOf) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error 
 	return unsupported(o.Rest, "Object")
 }
 
-// controls finds characters that XML 1.0 does not allow, all references, and percent signs.
-var controls = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f]|&#x?[0-9A-Fa-f]+;|%`)
+// rawControls finds characters that XML 1.0 does not allow, and percent signs.
+var rawControls = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f%]`)
+
+// controls also finds character references, and the sections in which those are plain text: CDATA, comments
+// and processing instructions. A section without an end takes the rest, which keeps the search linear.
+var controls = regexp.MustCompile(rawControls.String() + `|&#x?[0-9A-Fa-f]+;` +
+	`|(?s:<!\[CDATA\[.*?(?:\]\]>|$)|<!--.*?(?:-->|$)|<\?.*?(?:\?>|$))`)
 
 // escapeControls returns a document that encoding/xml can read. Clients write the control characters of keys
 // plainly, or as references like in listings. Here they become percent escapes, as percent signs do.
 func escapeControls(b []byte) []byte {
 	return controls.ReplaceAllFunc(b, func(found []byte) []byte {
+		if found[0] == '<' {
+			return rawControls.ReplaceAllFunc(found, func(c []byte) []byte {
+				return appendEscaped(nil, string(c))
+			})
+		}
 		text := string(found)
 		if digits, ok := strings.CutPrefix(text, "&#"); ok {
 			base := 10

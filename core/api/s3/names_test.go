@@ -38,6 +38,8 @@ func TestControlCharacters(t *testing.T) {
 func TestKeysBesideControlCharacters(t *testing.T) {
 	for written, want := range map[string]string{
 		"<![CDATA[&#1;]]>":                        "&#1;",
+		"<![CDATA[&#1;&#37;%41\x01\n]]>&#2;":      "&#1;&#37;%41\x01\n\x02",
+		"<!--<![CDATA[-->&#1;<![CDATA[&#1;]]>":    "\x01&#1;",
 		"&#37;41</Key></Object><Object><Key>&#1;": "%41",
 		"&#x25;</Key></Object><Object><Key>\x01":  "%",
 	} {
