@@ -127,7 +127,7 @@ func classify(err error, writes bool) *failure {
 func (c *call) fail(err error) error {
 	f := classify(err, c.op != nil && c.op.writes)
 	status := f.status()
-	if status >= 500 && rt.Abandoned(c.Env, c.http.Context()) {
+	if status >= 500 && rt.Abandoned(c.Env, c.http.Context()) && !c.cutter.WasCut() {
 		c.status = 499 // as nginx counts it
 		return errAborted
 	}

@@ -122,6 +122,7 @@ type call struct {
 	bucket   bucket.Bucket
 	received *intake.Document // the body; nil: none was read
 	memory   intake.Answer
+	cutter   signer.Cutter
 	status   int // 0 until the head of the answer is sent
 	sent     int // bytes of the answer's body
 }
@@ -233,7 +234,7 @@ func (c *call) run() error {
 	outer := c.ctx
 	defer func() { c.ctx = outer }()
 	return c.Buckets.Run(outer, bucket.Use{Key: c.signer.ID, Secret: string(c.verified.Secret),
-		Bucket: c.bucket, Writes: c.op.writes, Cut: signer.Cut(c.w, c.op.writes || c.op.waits),
+		Bucket: c.bucket, Writes: c.op.writes, Cut: c.cutter.Func(c.w, c.http, c.op.writes || c.op.waits),
 		Allowed: func(b *bucket.Bucket) bool { return c.mayEnter(b) == nil }},
 		func(ctx context.Context) error {
 			c.memory = c.Documents.Answer(ctx)
@@ -262,6 +263,7 @@ func (c *call) head(status int, length int) {
 		c.w.Header().Set("Content-Length", strconv.Itoa(length))
 	}
 	c.status = status
+	c.cutter.BeginResponse(c.w.Header())
 	c.w.WriteHeader(status)
 }
 

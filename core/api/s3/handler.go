@@ -148,6 +148,7 @@ type call struct {
 	bucket   bucket.Bucket
 	judged   *judgedTags // of the object, when the request was allowed
 	needs    atomic.Pointer[need]
+	cutter   signer.Cutter
 
 	ssec, sourceSSEC *ssec.Key // the customer's keys of the object and of a copy's source
 
@@ -240,7 +241,8 @@ func (c *call) run() error {
 	defer func() { c.ctx = outer }()
 	defer c.written()
 	return c.h.buckets.Run(outer, bucket.Use{Key: c.signer.ID, Secret: string(c.verified.Secret),
-		Bucket: c.bucket, Writes: c.op.writes, Cut: signer.Cut(c.w, c.op.writes), Allowed: c.stillAllowed},
+		Bucket: c.bucket, Writes: c.op.writes, Allowed: c.stillAllowed,
+		Cut: c.cutter.Func(c.w, c.http, c.op.writes)},
 		func(ctx context.Context) error {
 			c.ctx = ctx
 			if from := c.sourceOf(&c.bucket); from != nil {

@@ -24,6 +24,7 @@ func (c *call) head(status int, length int64) {
 		c.set(atRestHeader, "AES256")
 	}
 	c.status = status
+	c.cutter.BeginResponse(c.w.Header())
 	c.w.WriteHeader(status)
 }
 
@@ -81,7 +82,7 @@ var clientGone = code{"ClientClosedRequest", 499, "The client closed the connect
 func (c *call) fail(err error) error {
 	f := classify(err, c.running && c.op.writes)
 	begun := c.status != 0 && !c.assured
-	if (begun || f.status >= 500) && rt.Abandoned(c.h.env, c.http.Context()) {
+	if (begun || f.status >= 500) && rt.Abandoned(c.h.env, c.http.Context()) && !c.cutter.WasCut() {
 		f, begun = &failure{code: &clientGone, cause: err}, true
 	}
 	c.log(f, err, begun)

@@ -10,14 +10,19 @@ import (
 	"testing"
 )
 
-// TestCut: a request whose body never comes ends when it is cut, and is answered if it may be.
+// TestCut: a request whose body never comes ends when it is cut, and is answered unless its
+// response had begun and may be cut too.
 func TestCut(t *testing.T) {
 	for _, answer := range []bool{true, false} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			Cut(w, answer)()
+			var c Cutter
+			cut := c.Func(w, r, answer)
+			cut()
 			if _, err := io.ReadAll(r.Body); err == nil {
 				t.Error("the body has ended by itself")
 			}
+			c.BeginResponse(w.Header())
+			cut()
 			w.WriteHeader(http.StatusForbidden)
 		}))
 		client, err := net.Dial("tcp", s.Listener.Addr().String())

@@ -1,0 +1,52 @@
+package s3
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"granary/core/bucket"
+	"granary/core/quorum"
+)
+
+// cutOffBuckets ends every running request, as a node does that has lost its lease.
+type cutOffBuckets struct{ fakeBuckets }
+
+func (cutOffBuckets) Run(ctx context.Context, u bucket.Use, _ func(context.Context) error) error {
+	if u.Cut(); u.Writes {
+		<-ctx.Done() // net/http takes the expired read deadline for a disconnect
+	}
+	return quorum.ErrUnavailable
+}
+
+// TestCutOffNodeAnswers: over real connections, a request that the node ends gets 503 and is not counted as
+// abandoned by its client. A connection whose context net/http has cancelled is not reused.
+func TestCutOffNodeAnswers(t *testing.T) {
+	w := newWorld(t)
+	w.h.buckets = cutOffBuckets{fakeBuckets{w.store}}
+	server := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body) // the request waits for a quorum, not for its body
+		w.h.ServeHTTP(rw, r)
+	}))
+	defer server.Close()
+	for _, a := range []ask{{method: "GET"}, {method: "PUT", body: "hello"}, {method: "GET"}} {
+		a.target = "/bucket/a"
+		r, err := http.NewRequest(a.method, server.URL+a.target, strings.NewReader(a.body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		signed := w.request(a)
+		r.Host, r.Header = signed.Host, signed.Header
+		resp, err := server.Client().Do(r)
+		if err != nil {
+			t.Errorf("%s: %v", a.method, err)
+			continue
+		}
+		if said := text(resp); resp.StatusCode != 503 || resp.Close != (a.body != "") {
+			t.Errorf("%s: status %d, close %v: %s", a.method, resp.StatusCode, resp.Close, said)
+		}
+	}
+}
