@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -138,16 +137,6 @@ func (h *Handler) healthRoutes() {
 	route(h, ScopeAdmin, "POST /v1/nodes/{node}/restart", h.restartNode)
 }
 
-// note tells the audit of a request. e is nil if it succeeded.
-func (h *Handler) note(r *http.Request, verified bool, e *Error) {
-	if h.Audit != nil {
-		e = cmp.Or(e, &Error{Status: http.StatusOK})
-		h.Audit(audit.Entry{API: "admin", From: cmp.Or(r.RemoteAddr, "@"), Key: bearerOf(r).Name,
-			Verified: verified, Operation: r.Method + " " + r.URL.RequestURI(), Status: e.Status,
-			Error: e.Code})
-	}
-}
-
 func plain(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
@@ -181,9 +170,9 @@ type request struct {
 // route adds an operation. In is parsed from the body, which must be empty if In is none.
 func route[In, Out any](h *Handler, needed Scope, pattern string, f func(request, In) (Out, error)) {
 	h.handle(needed, pattern, func(w http.ResponseWriter, r *http.Request) {
+		var in In
 		var out Out
 		err := rt.Guard(h.Env, "admin request", func() error {
-			var in In
 			if err := decode(r, &in); err != nil {
 				return err
 			}
@@ -194,12 +183,12 @@ func route[In, Out any](h *Handler, needed Scope, pattern string, f func(request
 			return err
 		})
 		if err == nil {
-			h.note(r, true, nil)
+			h.noteOperation(r, in, out, nil)
 			answer(w, out, nil)
 			return
 		}
 		e := refusal(err)
-		h.note(r, true, e)
+		h.noteOperation(r, in, nil, e)
 		if e.Status >= http.StatusInternalServerError {
 			h.Env.Warn("admin request failed", "method", r.Method, "path", r.URL.Path, "code", e.Code,
 				"err", err)

@@ -22,6 +22,21 @@ type Entry struct {
 	Error     string `json:"error,omitempty"`    // the code of a refusal by S3 or the admin API
 	Received  int64  `json:"received,omitempty"` // bytes of the request's body
 	Sent      int64  `json:"sent,omitempty"`     // bytes of the answer's body
+
+	// Version is the version id that the request names; empty for the current version.
+	Version string `json:"version,omitempty"`
+	// Bypass is set if the request asks to bypass governance retention.
+	Bypass bool `json:"bypass,omitempty"`
+	// Name is the name of the token or access key that is created.
+	Name string `json:"name,omitempty"`
+	// Scope is the scope of the token or console link that is created.
+	Scope string `json:"scope,omitempty"`
+	// Grantee is the id of the access key that gains or loses Permissions.
+	Grantee string `json:"grantee,omitempty"`
+	// Permissions is a comma-separated list of read, write, owner and create-buckets.
+	Permissions string `json:"permissions,omitempty"`
+	// Policy is the bucket policy that was stored. It is never clipped, since that could hide a statement.
+	Policy string `json:"policy,omitempty"`
 }
 
 // SignedBy names the key of a request: the verified one, else the one that the request claims.
@@ -34,7 +49,8 @@ func (e *Entry) SignedBy(verified auth.KeyID, r auth.Request) {
 
 // Clip cuts each text that a client chose to so many bytes.
 func (e *Entry) Clip(most int) {
-	for _, text := range [...]*string{&e.Key, &e.Operation, &e.Bucket, &e.Object, &e.Source} {
+	for _, text := range [...]*string{&e.Key, &e.Operation, &e.Bucket, &e.Object, &e.Source, &e.Version,
+		&e.Name, &e.Scope, &e.Grantee} {
 		*text = strings.Clone((*text)[:min(len(*text), most)])
 	}
 }

@@ -37,3 +37,24 @@ func TestAuditNamesAll(t *testing.T) {
 		t.Errorf("(-want +got)\n%s", diff)
 	}
 }
+
+// TestAuditNamesChanges: the audit log has the versions that a request deletes, whether it asks to bypass
+// retention, and the policy that it stores.
+func TestAuditNamesChanges(t *testing.T) {
+	w := newWorld(t)
+	var got []string
+	w.h.audit = func(e audit.Entry) {
+		got = append(got, fmt.Sprintf("%s %q %v %s", e.Operation, e.Version, e.Bypass, e.Policy))
+	}
+	bypass := []string{"X-Amz-Bypass-Governance-Retention: true"}
+	document := `{"Statement":` + allowed("Allow", guestKey, "s3:GetObject", "/*") + `}`
+	w.do(ask{method: "DELETE", target: "/bucket/a?versionId=v1"})
+	w.do(ask{method: "POST", target: "/bucket?delete", headers: bypass, body: "<Delete><Object><Key>a</Key>" +
+		"<VersionId>v2</VersionId></Object><Object><Key>b</Key></Object></Delete>"})
+	w.do(ask{method: "PUT", target: "/bucket?policy", body: document})
+	want := []string{`DeleteObject "v1" false `, `DeleteObjects "v2" true `, `DeleteObjects "" true `,
+		`DeleteObjects "" true `, `PutBucketPolicy "" false ` + document}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("(-want +got)\n%s", diff)
+	}
+}

@@ -164,6 +164,8 @@ type call struct {
 	received *intake.Document
 	refusal  string // the code of the error that was answered
 	admitted func() // ends what the quotas count for the request; nil: nothing
+
+	storedPolicy string // the document that PutBucketPolicy has stored, for the audit log
 }
 
 // errAborted means that the answer could not be completed after its head was sent.
@@ -284,6 +286,7 @@ func (c *call) entry() audit.Entry {
 	e := audit.Entry{API: "s3", From: c.http.RemoteAddr, Operation: c.opName,
 		Bucket: c.bucketName, Object: string(c.key), Source: c.fields.Get("X-Amz-Copy-Source"),
 		Status: c.status, Error: c.refusal, Sent: c.sent}
+	e.Version, e.Bypass, e.Policy = c.params.get("versionId"), c.asksToBypass(), c.storedPolicy
 	e.SignedBy(c.verified.Key, c.signed())
 	e.Key = cmp.Or(e.Key, string(c.signer.ID)) // that of a form
 	if c.body != nil {

@@ -92,8 +92,12 @@ func (c *call) defaultLock() (l object.Lock) {
 
 // bypasses reports whether the request may ignore a version's retention in governance mode, and wants to.
 func (c *call) bypasses(key object.Key, version string) bool {
-	return strings.EqualFold(c.fields.Get("X-Amz-Bypass-Governance-Retention"), "true") &&
-		c.allowVersion("s3:BypassGovernanceRetention", key, version) == nil
+	return c.asksToBypass() && c.allowVersion("s3:BypassGovernanceRetention", key, version) == nil
+}
+
+// asksToBypass reports whether the request asks to ignore retention in governance mode.
+func (c *call) asksToBypass() bool {
+	return strings.EqualFold(c.fields.Get("X-Amz-Bypass-Governance-Retention"), "true")
 }
 
 // onOff are the states of a legal hold.

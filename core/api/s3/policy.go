@@ -31,6 +31,7 @@ func (c *call) putPolicy() error {
 	if err := c.h.buckets.SetPolicy(c.ctx, c.bucket, p); err != nil {
 		return err
 	}
+	c.storedPolicy = p.Document()
 	return c.empty(http.StatusNoContent)
 }
 

@@ -119,6 +119,7 @@ func (c *call) auditDeletions(list *deleteList, done []deletion) {
 	e.Batch, e.Received, e.Source = true, 0, ""
 	for i, d := range done {
 		e.Object, e.Status, e.Error = list.objects[i].key, http.StatusNoContent, ""
+		e.Version = list.objects[i].version
 		if d.failure != nil {
 			e.Status, e.Error = d.failure.status, d.failure.name
 		}
