@@ -85,7 +85,9 @@ func (c *copying) run(ctx context.Context) {
 		if err == nil {
 			from, idle, err = c.page(ctx, tasks, from)
 		}
-		c.report(err)
+		if c.report(err); err != nil && ctx.Err() == nil {
+			c.w.Env.Warn("bucket replication has stopped", "bucket", c.name, "err", err)
+		}
 		if err != nil {
 			tries++
 			_ = c.w.Env.Sleep(ctx, min(retry(tries), around))
@@ -328,12 +330,13 @@ func (c *copying) report(err error) {
 	c.err = err
 }
 
-// trouble returns what keeps the copy from being complete; nil: nothing.
+// trouble returns what keeps the copy from being complete; nil: nothing. It names no objects, because the
+// status of jobs is visible to tokens with the scope read.
 func (c *copying) trouble() error {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if c.err != nil {
-		return fmt.Errorf("bucket %q: %w", c.name, c.err)
+		return fmt.Errorf("bucket %q: its replication has stopped: see granary bucket copy-to %[1]s", c.name)
 	}
 	if n := len(c.failed); n > 0 {
 		return fmt.Errorf("bucket %q: %d of its keys cannot be copied: see granary bucket copy-to %[1]s",

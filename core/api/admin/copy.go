@@ -24,7 +24,7 @@ type CopyTo struct {
 type CopyState struct {
 	Waiting int64     `json:"waiting"`     // changes
 	Lag     int64     `json:"lag_seconds"` // age of the oldest of them
-	Late    []LateKey `json:"late"`        // the first of them
+	Late    []LateKey `json:"late"`        // the first of them; empty for the scope read
 	// Listing says that the first copy has not come to all objects yet, and Listed to how many it has.
 	Listing bool     `json:"listing,omitempty"`
 	Listed  int64    `json:"listed,omitempty"`
@@ -63,6 +63,12 @@ func (h *Handler) copyState(r request, _ none) (CopyTo, error) {
 		Failed: s.Failed, Error: s.Error, NotKept: s.Lost}
 	if s.Since > 0 {
 		out.State.Lag = max(0, h.Env.Wall().UnixMilli()-s.Since) / 1000
+	}
+	if !hasScope(r.http, ScopeKeys) { // error messages name objects, too
+		if s.Error != "" {
+			out.State.Error = "the reason is shown only to the scope keys or admin"
+		}
+		return out, nil
 	}
 	for _, l := range s.Late {
 		since := time.UnixMilli(l.Since).UTC()

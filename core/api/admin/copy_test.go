@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"net/http/httptest"
 	"reflect"
 	"strings"
 	"testing"
@@ -46,5 +47,33 @@ func TestCopy(t *testing.T) {
 	w.must(t, "DELETE", path, "", nil)
 	if text := w.must(t, "GET", path, "", nil); strings.Contains(text, "endpoint") {
 		t.Errorf("after the end: %s", text)
+	}
+}
+
+// stalledCopies is a replication whose errors name an object.
+type stalledCopies struct{ fakeCopies }
+
+func (stalledCopies) State(context.Context, bucket.BucketID) (copier.State, error) {
+	const failure = `PUT "salaries.pdf": status 500`
+	return copier.State{Waiting: 1, Error: failure,
+		Late: []copier.Late{{Key: "salaries.pdf", Error: failure}}}, nil
+}
+
+// TestCopyStateHidesNames: the scope read sees that a replication is behind, but no object names.
+func TestCopyStateHidesNames(t *testing.T) {
+	w := newWorld()
+	w.api.Copies = stalledCopies{fakeCopies{w}}
+	const path = "/v1/buckets/photos/copy"
+	w.must(t, "PUT", path, `{"endpoint":"https://a","bucket":"b","key":"GKX","secret":"hush"}`, nil)
+	for scope, sees := range map[string]bool{"read": false, "keys": true} {
+		var token Token
+		w.must(t, "POST", "/v1/tokens", `{"name":"`+scope+`","scope":"`+scope+`"}`, &token)
+		r, rec := httptest.NewRequest("GET", path, nil), httptest.NewRecorder()
+		r.Header.Set("Authorization", "Bearer "+token.Secret)
+		w.api.Guarded().ServeHTTP(rec, r)
+		if text := rec.Body.String(); !strings.Contains(text, `"waiting":1`) ||
+			!strings.Contains(text, `"error"`) || strings.Contains(text, "salaries") != sees {
+			t.Errorf("scope %s: %s", scope, text)
+		}
 	}
 }

@@ -110,6 +110,13 @@ func bearerOf(r *http.Request) bucket.Token {
 	return t
 }
 
+// hasScope reports whether an admitted request has a scope. One without a token came by the socket.
+func hasScope(r *http.Request, needed Scope) bool {
+	t, guarded := r.Context().Value(bearer{}).(bucket.Token)
+	has, _ := ParseScope(t.Scope)
+	return !guarded || has >= needed
+}
+
 // secretOf returns the bearer token that a request claims; empty if none.
 func secretOf(r *http.Request) string {
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
