@@ -20,6 +20,8 @@ type CopyTo struct {
 	Prefix string `cbor:"6,keyasint,omitempty"`
 	// Deletions says that what is deleted here is deleted there, too.
 	Deletions bool `cbor:"7,keyasint,omitempty"`
+	// AllowDotSegments also forwards keys with a "." or ".." segment.
+	AllowDotSegments bool `cbor:"8,keyasint,omitempty"`
 }
 
 // String returns where it leads, without the secret.

@@ -17,6 +17,8 @@ type Source struct {
 	Secret   string `cbor:"5,keyasint"`
 	// Since is when the read-through began, in seconds since 1970. SetSource sets it.
 	Since int64 `cbor:"6,keyasint,omitempty"`
+	// AllowDotSegments also forwards keys with a "." or ".." segment.
+	AllowDotSegments bool `cbor:"7,keyasint,omitempty"`
 }
 
 // String returns where it is, without the secret.

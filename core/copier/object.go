@@ -24,7 +24,8 @@ func (c *copying) bring(ctx context.Context, it item) error {
 	key := to.to.Prefix + string(it.key)
 	h, size, err := to.Head(ctx, key, "")
 	found := err == nil
-	if err != nil && !s3client.Absent(err) {
+	// A key that cannot be sent counts as absent there, so that deleting it here takes it off the list.
+	if err != nil && !s3client.Absent(err) && !errors.Is(err, s3client.ErrDotSegment) {
 		return err
 	}
 	info, err := c.w.Objects.Head(ctx, c.id, it.key, "")

@@ -39,7 +39,7 @@ func (c *copying) meet(ctx context.Context, b *bucket.Bucket) (err error) {
 	}
 	to = &there{to: *b.CopyTo, asked: now, Bucket: s3client.Bucket{Env: c.w.Env, HTTP: c.w.HTTP,
 		Endpoint: b.CopyTo.Endpoint, Name: b.CopyTo.Bucket, Region: b.CopyTo.Region, Key: b.CopyTo.Key,
-		Secret: b.CopyTo.Secret}}
+		Secret: b.CopyTo.Secret, RefuseDotSegments: !b.CopyTo.AllowDotSegments}}
 	if b.Versioning != bucket.Unversioned {
 		var kept string
 		kept, err = to.Versioning(ctx)

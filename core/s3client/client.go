@@ -40,6 +40,19 @@ type Bucket struct {
 	Secret   string
 	// NoReadThrough asks a granary to answer without the source of an import.
 	NoReadThrough bool
+	// RefuseDotSegments fails requests for keys with a "." or ".." segment with ErrDotSegment. Set it if
+	// others choose the keys: a store or proxy that normalizes paths would resolve them outside the bucket.
+	RefuseDotSegments bool
+}
+
+// ErrDotSegment means that a request was not sent, because of RefuseDotSegments.
+var ErrDotSegment = errors.New(`keys with a "." or ".." segment are not sent to another store, unless the ` +
+	"operator allows it with --allow-dot-segments")
+
+// hasDotSegment reports whether a key has a segment that RFC 3986 §5.2.4 removes from a path.
+func hasDotSegment(key string) bool {
+	key = "/" + key + "/"
+	return strings.Contains(key, "/./") || strings.Contains(key, "/../")
 }
 
 // HeaderReadThrough is the header that asks for that, with the value off.
@@ -96,8 +109,11 @@ type request struct {
 
 // do sends a request, and gives the answer to use, which must not keep its body. use may be nil.
 //
-// Errors: *Error for any status but 2xx, those of use.
+// Errors: *Error for any status but 2xx, ErrDotSegment, those of use.
 func (b *Bucket) do(ctx context.Context, q request, use func(*http.Response) error) error {
+	if b.RefuseDotSegments && hasDotSegment(q.key) {
+		return fmt.Errorf("%s: %w", b.about(q), ErrDotSegment)
+	}
 	content := time.Duration(max(q.size, q.answer)/speedMin) * time.Second
 	ctx, cancel := b.Env.WithTimeout(ctx, requestMax+content)
 	defer cancel()

@@ -18,6 +18,8 @@ type bucketCopyToCmd struct {
 	Prefix    string `placeholder:"PREFIX" help:"Put this before all keys there."`
 	Deletions bool   `help:"Delete there what is deleted here. Without it nothing is ever deleted there."`
 	Off       bool   `help:"Copy the bucket no more. What is there stays."`
+
+	AllowDotSegments bool `help:"Also copy keys with . or .. segments; see the guide first."`
 }
 
 // Run has a bucket copied, or shows what is not there yet.
@@ -44,7 +46,7 @@ func (c bucketCopyToCmd) Run(a *app) error {
 		return err
 	}
 	in := admin.CopyTo{Endpoint: c.URL, Bucket: cmp.Or(c.Bucket, c.Name), Region: c.Region, Key: c.Key,
-		Secret: secret, Prefix: c.Prefix, Deletions: c.Deletions}
+		Secret: secret, Prefix: c.Prefix, Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments}
 	if err := a.ask("PUT", path, in, &to); err != nil {
 		return err
 	}

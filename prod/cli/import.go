@@ -26,10 +26,15 @@ type importCmd struct {
 
 	ReadThrough bool   `help:"Serve objects from the other store until they are here."`
 	GarageAdmin string `placeholder:"URL" help:"Copy keys and grants from Garage, by GARAGE_ADMIN_TOKEN."`
+
+	AllowDotSegments bool `help:"With --read-through, also forward keys with . or .. segments."`
 }
 
 // Run imports buckets, and prints a receipt.
 func (c importCmd) Run(a *app) error {
+	if c.AllowDotSegments && !c.ReadThrough {
+		return usageError{errors.New("--allow-dot-segments needs --read-through")}
+	}
 	rate := config.Size(0)
 	if c.Rate != "" {
 		var err error

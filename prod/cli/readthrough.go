@@ -18,7 +18,8 @@ func (c importCmd) beginReadThrough(a *app, moves []importer.Move) error {
 	for n, m := range moves {
 		from := m.From.(*importer.Bucket)
 		if err := a.ask("PUT", readThroughPath(m.To.Name), admin.Source{Endpoint: from.Endpoint,
-			Bucket: from.Name, Region: from.Region, Key: from.Key, Secret: from.Secret}, nil); err != nil {
+			Bucket: from.Name, Region: from.Region, Key: from.Key, Secret: from.Secret,
+			AllowDotSegments: c.AllowDotSegments}, nil); err != nil {
 			return fmt.Errorf("begin the read-through of %s: %w", m.To.Name, err)
 		}
 		var b admin.Bucket

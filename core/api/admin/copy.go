@@ -16,6 +16,8 @@ type CopyTo struct {
 	Prefix   string `json:"prefix,omitempty"` // before all keys there
 	// Deletions says that what is deleted here is deleted there, too.
 	Deletions bool `json:"deletions,omitempty"`
+	// AllowDotSegments also forwards keys with a "." or ".." segment.
+	AllowDotSegments bool `json:"allow_dot_segments,omitempty"`
 	// State is only in the answer to GET.
 	State *CopyState `json:"state,omitempty"`
 }
@@ -45,7 +47,7 @@ func copyOf(c *bucket.CopyTo) CopyTo {
 		return CopyTo{}
 	}
 	return CopyTo{Endpoint: c.Endpoint, Bucket: c.Bucket, Region: c.Region, Key: c.Key, Prefix: c.Prefix,
-		Deletions: c.Deletions}
+		Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments}
 }
 
 // copyState says where a bucket is copied to, and what is not there yet.
@@ -79,7 +81,7 @@ func (h *Handler) copyState(r request, _ none) (CopyTo, error) {
 
 func (h *Handler) setCopy(r request, in CopyTo) (CopyTo, error) {
 	to := &bucket.CopyTo{Endpoint: in.Endpoint, Bucket: in.Bucket, Region: in.Region, Key: in.Key,
-		Secret: in.Secret, Prefix: in.Prefix, Deletions: in.Deletions}
+		Secret: in.Secret, Prefix: in.Prefix, Deletions: in.Deletions, AllowDotSegments: in.AllowDotSegments}
 	return copyOf(to), h.changeCopy(r, to)
 }
 

@@ -13,13 +13,16 @@ type Source struct {
 	Key      string `json:"key"`              // of access, there
 	Secret   string `json:"secret,omitempty"` // only in requests
 	Since    int64  `json:"since,omitempty"`  // only in answers: when it began, in seconds since 1970
+	// AllowDotSegments also forwards keys with a "." or ".." segment.
+	AllowDotSegments bool `json:"allow_dot_segments,omitempty"`
 }
 
 func sourceOf(s *bucket.Source) *Source {
 	if s == nil {
 		return nil
 	}
-	return &Source{Endpoint: s.Endpoint, Bucket: s.Bucket, Region: s.Region, Key: s.Key, Since: s.Since}
+	return &Source{Endpoint: s.Endpoint, Bucket: s.Bucket, Region: s.Region, Key: s.Key, Since: s.Since,
+		AllowDotSegments: s.AllowDotSegments}
 }
 
 func (h *Handler) setSource(r request, in Source) (Done, error) {

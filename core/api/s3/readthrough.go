@@ -44,11 +44,16 @@ func (c *call) sourceOf(b *bucket.Bucket) *s3client.Bucket {
 		return nil
 	}
 	return &s3client.Bucket{Env: c.h.env, HTTP: c.h.outbound, Endpoint: s.Endpoint, Name: s.Bucket,
-		Region: s.Region, Key: s.Key, Secret: s.Secret, NoReadThrough: true}
+		Region: s.Region, Key: s.Key, Secret: s.Secret, NoReadThrough: true,
+		RefuseDotSegments: !s.AllowDotSegments}
 }
 
 // errSource refuses a request whose answer depends on a source that failed.
 func errSource(cause error) error {
+	if errors.Is(cause, s3client.ErrDotSegment) {
+		return refuseCause("InvalidRequest",
+			"The bucket is being imported, and "+s3client.ErrDotSegment.Error()+".", cause)
+	}
 	return refuseCause("ServiceUnavailable", "The bucket is being imported, and its source failed.", cause)
 }
 
