@@ -31,11 +31,16 @@ func (in Buy) Order(cluster plan.Input) (plan.Order, error) {
 	for zone, price := range in.Prices { //det:ok into another map
 		p.Prices[layout.ZoneOf(zone)] = price
 	}
+	total := 0
 	for zone, n := range in.NewNodes { //det:ok into another map
 		if n < 0 || n > newNodesMax {
 			return plan.Order{}, badRequest("%d new nodes in %.80s: want 0 to %d", n, zone, newNodesMax)
 		}
 		p.NewNodes[layout.ZoneOf(zone)] = n
+		total += n
+	}
+	if total > newNodesMax {
+		return plan.Order{}, badRequest("%d new nodes in all zones: want at most %d", total, newNodesMax)
 	}
 	order, err := plan.Buy(p)
 	switch {
@@ -48,5 +53,6 @@ func (in Buy) Order(cluster plan.Input) (plan.Order, error) {
 	return *order, nil
 }
 
-// newNodesMax bounds the nodes that may be bought for a zone.
+// newNodesMax bounds the nodes that a simulation or purchase may add, and so the time of the steps that
+// cannot be interrupted.
 const newNodesMax = 1000

@@ -25,11 +25,17 @@ func (h *Handler) planNext(r request, _ none) (Plan, error) {
 	}
 	in := h.measuredInput(r, c)
 	in.AnyBandwidth = bandwidth
-	report, err := plan.Make(in)
+	report, err := makePlan(r, in)
 	if err != nil {
 		return Plan{}, err
 	}
 	return Plan{Report: *report, Unchanged: unchanged(c)}, nil
+}
+
+// makePlan is plan.Make within the deadline of a request. It also stops when the client disconnects.
+func makePlan(r request, in plan.Input) (*plan.Report, error) {
+	in.Interrupt = r.ctx.Err
+	return plan.Make(in)
 }
 
 // planned returns the status of a cluster to plan for.
@@ -118,7 +124,7 @@ func (h *Handler) apply(r request, in Apply) (Applied, error) {
 	if err != nil {
 		return Applied{}, err
 	}
-	report, err := plan.Make(h.measuredInput(r, c))
+	report, err := makePlan(r, h.measuredInput(r, c))
 	if err != nil {
 		return Applied{}, err
 	}
@@ -193,7 +199,7 @@ func (h *Handler) explain(r request, _ none) (Explained, error) {
 	}
 	in := inputOf(h.Env.Self(), c)
 	in.Next = c.Layout
-	report, err := plan.Make(in)
+	report, err := makePlan(r, in)
 	if err != nil {
 		return Explained{}, err
 	}
@@ -225,6 +231,9 @@ func (h *Handler) simulate(r request, in Simulate) (Simulation, error) {
 	if err != nil {
 		return Simulation{}, err
 	}
+	if len(in.Add) > newNodesMax {
+		return Simulation{}, badRequest("%d nodes to add: want at most %d", len(in.Add), newNodesMax)
+	}
 	input := inputOf(h.Env.Self(), c)
 	input.AnyBandwidth = in.Bandwidth
 	if c.Layout != nil && !in.Staged {
@@ -237,7 +246,7 @@ func (h *Handler) simulate(r request, in Simulate) (Simulation, error) {
 			return Simulation{}, err
 		}
 	}
-	report, err := plan.Make(input)
+	report, err := makePlan(r, input)
 	if err != nil {
 		return Simulation{}, err
 	}

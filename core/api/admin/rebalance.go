@@ -35,7 +35,7 @@ func (h *Handler) rebalance(r request, in Rebalance) (Rebalanced, error) {
 	}
 	input := inputOf(h.Env.Self(), c)
 	input.Next = next
-	report, err := plan.Make(input)
+	report, err := makePlan(r, input)
 	if err != nil {
 		return Rebalanced{}, err
 	}

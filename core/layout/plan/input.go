@@ -38,6 +38,17 @@ type Input struct {
 	// Step is the capacity, in bytes, that the report tries to add to limiting nodes. Zero is the greatest
 	// power of ten that is at most a fifth of the largest of them.
 	Step uint64
+	// Interrupt is polled between the layouts and variants that Make computes. Once it returns an error, it
+	// must keep doing so, and Make fails with it. Pass the Err method of a context. Nil never interrupts.
+	Interrupt func() error
+}
+
+// interrupted returns the error of Interrupt.
+func (in *Input) interrupted() error {
+	if in.Interrupt == nil {
+		return nil
+	}
+	return in.Interrupt()
 }
 
 // DefaultTransfersMax is how many transfers a node takes part in at once, each way.

@@ -102,6 +102,9 @@ func (m *maker) whatIf() {
 		}
 	}
 	for _, c := range limiting[:min(len(limiting), variantsMax)] {
+		if m.in.interrupted() != nil {
+			return
+		}
 		m.WhatIf = append(m.WhatIf, m.grow(step, c))
 	}
 	slices.SortStableFunc(m.WhatIf, func(a, b WhatIf) int { return cmp.Compare(b.Gain, a.Gain) })

@@ -21,13 +21,16 @@ type maker struct {
 
 // Make plans the layout that follows in.Previous. If no such layout is possible, the report has refusals.
 //
-// Errors: input that does not fit together.
+// Errors: input that does not fit together; that of in.Interrupt.
 // Cost: about six layouts: 70 ms for 100 nodes × 1024 partitions; 0.2 s for 1000 × 1024; 1.4 s for 1000 ×
 // 16384 (BenchmarkMake, two cores of a busy machine).
 func Make(in Input) (*Report, error) {
 	measured := len(in.PartitionBytes)
 	if measured > 0 && (in.Previous == nil || measured != in.Previous.Params.Partitions) {
 		return nil, fmt.Errorf("plan: sizes of %d partitions do not fit the live version", measured)
+	}
+	if err := in.interrupted(); err != nil {
+		return nil, fmt.Errorf("plan: %w", err)
 	}
 	in.Roles = sortedRoles(in.Roles)
 	m := &maker{Report: newReport(), in: in}
@@ -53,17 +56,13 @@ func Make(in Input) (*Report, error) {
 	if m.bound, err = layout.NewBound(in.Roles, in.Params); err != nil {
 		rt.Break("plan: version %d was assigned, yet it has no bound: %v", next.Number, err)
 	}
-	m.usable()
-	m.describe()
-	m.whatIf()
-	m.limit()
-	m.migration()
-	m.makespan()
-	m.frontier()
-	m.dispersion()
-	m.losses()
-	m.warn()
-	m.check()
+	for _, step := range []func(){m.usable, m.describe, m.whatIf, m.limit, m.migration, m.makespan,
+		m.frontier, m.dispersion, m.losses, m.warn, m.check} {
+		if err := in.interrupted(); err != nil { // the previous step may be incomplete
+			return nil, fmt.Errorf("plan: %w", err)
+		}
+		step()
+	}
 	for _, w := range m.Warnings {
 		m.Confirm = m.Confirm || w.Confirm
 	}

@@ -29,6 +29,9 @@ func (m *maker) frontier() {
 	all := append(slices.Clip(tolerances), chosen)
 	slices.Sort(all)
 	for _, tolerance := range slices.Compact(all) {
+		if m.in.interrupted() != nil {
+			return
+		}
 		f := FrontierPoint{Tolerance: tolerance, Replicas: m.Migration.Replicas, Bytes: m.Migration.Bytes,
 			Usable: m.Usable.After, Chosen: true}
 		if tolerance != chosen {
@@ -88,6 +91,9 @@ func Within(in Input, bytes uint64) (FrontierPoint, error) {
 // losses computes the cluster without each zone and each node.
 func (m *maker) losses() {
 	for _, z := range m.Zones {
+		if m.in.interrupted() != nil {
+			return
+		}
 		if z.Nodes > 0 {
 			m.Losses = append(m.Losses, m.without(Loss{Zone: z.Name}, func(r layout.Role) bool {
 				return string(r.Zone) == z.Name
@@ -107,6 +113,9 @@ func (m *maker) losses() {
 		return cmp.Or(cmp.Compare(a.Zone, b.Zone), cmp.Compare(m.in.name(a.Node), m.in.name(b.Node)))
 	})
 	for _, lost := range storing {
+		if m.in.interrupted() != nil {
+			return
+		}
 		l := Loss{Zone: string(lost.Zone), Node: m.in.name(lost.Node)}
 		m.Losses = append(m.Losses, m.without(l, func(r layout.Role) bool { return r.Node == lost.Node }))
 	}

@@ -1,0 +1,39 @@
+package plan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	"granary/core/layout"
+)
+
+// TestInterrupt: Make polls between its variants, whose number grows with the cluster, and fails at whichever
+// poll the deadline has passed.
+func TestInterrupt(t *testing.T) {
+	const nodes = 20
+	in := Input{Params: layout.Params{Replicas: 3, Partitions: 64}}
+	for i := range nodes {
+		name := fmt.Sprint("n", i)
+		in.Roles = append(in.Roles, layout.Role{Node: layout.NamedNode(name), Zone: layout.ZoneOf(name),
+			Capacity: 1e12})
+	}
+	polls := 0
+	in.Interrupt = func() error { polls++; return nil }
+	if _, err := Make(in); err != nil || polls < 2*nodes {
+		t.Fatalf("%d polls for the loss of %d zones and %[2]d nodes: %v", polls, nodes, err)
+	}
+	for allowed := range polls {
+		left := allowed
+		in.Interrupt = func() error {
+			if left--; left < 0 {
+				return context.DeadlineExceeded
+			}
+			return nil
+		}
+		if _, err := Make(in); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("interrupted after %d polls: %v", allowed, err)
+		}
+	}
+}
