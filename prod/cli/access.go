@@ -171,12 +171,12 @@ func (c accessExplainCmd) Run(a *app) error {
 	}
 	return a.print(d, func() {
 		if d.Allowed {
-			a.printf("yes, by %s\n", d.Rule)
+			a.printf("yes, by %s\n", escapeLine(d.Rule))
 			return
 		}
-		a.printf("no: %s\n", d.Rule)
+		a.printf("no: %s\n", escapeLine(d.Rule))
 		if d.Warning != "" {
-			a.printf("warning: %s\n", d.Warning)
+			a.printf("warning: %s\n", escapeLine(d.Warning))
 		}
 	})
 }

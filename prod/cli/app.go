@@ -97,7 +97,7 @@ func (g *grammar) parser(w World) *kong.Kong {
 // printError writes to standard error why a command failed.
 func (a *app) printError(err error) {
 	if !a.JSON {
-		fmt.Fprintf(a.Err, "granary: %v\n", err)
+		fmt.Fprintf(a.Err, "granary: %s\n", escapeText(err.Error()))
 		return
 	}
 	var refused *admin.Error
@@ -200,7 +200,9 @@ func isTerminal(stream any) bool {
 }
 
 // printf writes to standard output.
-func (a *app) printf(format string, args ...any) { fmt.Fprintf(a.Out, format, args...) }
+func (a *app) printf(format string, args ...any) {
+	io.WriteString(a.Out, escapeText(fmt.Sprintf(format, args...)))
+}
 
 // print writes v as JSON with --json, and calls human otherwise.
 func (a *app) print(v any, human func()) error {

@@ -142,7 +142,7 @@ func (c importCmd) receipts(a *app, all []importer.Receipt) {
 			a.printf("%s: the other store does not tell the tags of objects\n", r.Bucket)
 		}
 		for _, d := range r.Listed {
-			a.printf("%s/%s: %s\n", r.Bucket, d.Key, d.Why)
+			a.printf("%s/%s: %s\n", r.Bucket, escapeLine(string(d.Key)), escapeLine(d.Why))
 		}
 	}
 	if len(all) > 0 && c.GarageAdmin == "" {

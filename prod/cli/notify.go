@@ -52,7 +52,7 @@ func (a *app) notification(bucket string, n admin.Notification) {
 	}
 	a.printf("webhook  %s\nevents   %s\n", n.URL, strings.Join(n.Events, ", "))
 	if n.Prefix != "" || n.Suffix != "" {
-		a.printf("keys     %s*%s\n", n.Prefix, n.Suffix)
+		a.printf("keys     %s*%s\n", escapeLine(n.Prefix), escapeLine(n.Suffix))
 	}
 	s := n.State
 	if s == nil {

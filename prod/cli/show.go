@@ -32,7 +32,7 @@ func (t *table) row(cells ...any) {
 		if i > 0 {
 			fmt.Fprint(t.w, "\t")
 		}
-		if s := fmt.Sprint(c); s != "" {
+		if s := escapeLine(fmt.Sprint(c)); s != "" {
 			fmt.Fprint(t.w, s)
 		} else {
 			fmt.Fprint(t.w, "-")
