@@ -66,8 +66,14 @@ func (c sitePublishCmd) Run(a *app) error {
 }
 
 // siteFiles returns the keys of a folder's files in the order of upload. Pages come last, so that their
-// images and scripts are there first. Hidden files are left out, except .well-known.
+// images and scripts are there first. Hidden files are left out, except .well-known. A symbolic link that
+// leads out of the folder is an error, so that nothing is uploaded then.
 func siteFiles(folder string) (keys []string, err error) {
+	root, err := os.OpenRoot(folder)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
 	err = filepath.WalkDir(folder, func(name string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -77,12 +83,18 @@ func siteFiles(folder string) (keys []string, err error) {
 			return filepath.SkipDir
 		}
 		if !hidden && !e.IsDir() {
+			key, err := filepath.Rel(folder, name)
+			if err != nil {
+				return err
+			}
 			if to, err := os.Stat(name); err == nil && to.IsDir() {
 				return fmt.Errorf("%s is a link to a folder: copy what it holds to its place", name)
 			}
-			key, err := filepath.Rel(folder, name)
+			if _, err := root.Stat(key); err != nil {
+				return fmt.Errorf("%s cannot be published (a link must be relative and stay inside %s): %w",
+					name, folder, err)
+			}
 			keys = append(keys, filepath.ToSlash(key))
-			return err
 		}
 		return nil
 	})
@@ -188,7 +200,7 @@ func (p *publishing) list(ctx context.Context) error {
 
 // upload sends a file unless the bucket has it.
 func (p *publishing) upload(ctx context.Context, key string) error {
-	f, err := os.Open(filepath.Join(p.Folder, filepath.FromSlash(key)))
+	f, err := os.OpenInRoot(p.Folder, filepath.FromSlash(key))
 	if err != nil {
 		return err
 	}

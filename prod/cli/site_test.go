@@ -92,3 +92,25 @@ func TestPublish(t *testing.T) {
 		t.Errorf("a link to a folder: exit %d: %s", code, text)
 	}
 }
+
+// TestPublishStaysInFolder: links within the folder are followed, and links out of it are refused, also if
+// they appear after the folder was listed.
+func TestPublishStaysInFolder(t *testing.T) {
+	for target, allowed := range map[string]bool{"index.html": true, "../private": false} {
+		dir := t.TempDir()
+		fill(t, dir, map[string]string{"pages/index.html": "", "private": ""})
+		folder := filepath.Join(dir, "pages")
+		if err := os.Symlink(target, filepath.Join(folder, "link")); err != nil {
+			t.Fatal(err)
+		}
+		if keys, err := siteFiles(folder); (err == nil) != allowed {
+			t.Errorf("a link to %s: listed %q, %v", target, keys, err)
+		}
+		const emptyMD5 = "d41d8cd98f00b204e9800998ecf8427e" // so the file is read, but not sent
+		p := publishing{sitePublishCmd: sitePublishCmd{Folder: folder},
+			etags: map[string]string{"link": emptyMD5}}
+		if err := p.upload(t.Context(), "link"); (err == nil) != allowed {
+			t.Errorf("a link to %s: upload: %v", target, err)
+		}
+	}
+}
