@@ -228,3 +228,18 @@ func TestRelay(t *testing.T) {
 	far.Close()
 	s.say("MAIL FROM:<"+alice+">", 451)
 }
+
+// TestRule5Originators: a user cannot name others in Sender or Resent-From, nor vouch for a message by
+// Authentication-Results.
+func TestRule5Originators(t *testing.T) {
+	r := newRig(t, nil)
+	s := r.smtp(r.dial(config.Submission, near), "EHLO")
+	s.say(plain(alice, password), 235)
+	for _, field := range []string{"Sender: " + bob, "resent-from: " + bob, "Resent-Sender: " + bob,
+		"Resent-From: " + alice + "\r\nResent-From: " + bob, "Sender: no address"} {
+		s.send(alice, bob, field+"\r\n"+note, 550)
+	}
+	const own, verdict = "Sender: " + alice + "\r\n", "authentication-RESULTS: test;\r\n dkim=pass\r\n"
+	s.send(alice, bob, verdict+own+verdict+note+verdict, 250)
+	r.wantInbox(bob, delivered(alice, bob, "by test with ESMTPA", own+note+verdict))
+}

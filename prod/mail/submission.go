@@ -166,6 +166,7 @@ func (u *submission) Data(r io.Reader) error {
 		if err := u.checkAuthors(ctx, message); err != nil {
 			return err
 		}
+		message = dropAuthenticationResults(message)
 		if u.relay.Relay != nil {
 			return u.relay.send(message)
 		}
@@ -175,7 +176,21 @@ func (u *submission) Data(r io.Reader) error {
 	}))
 }
 
-// checkAuthors refuses a message unless its field From has only addresses of the user. A relay would sign it.
+// dropAuthenticationResults removes the fields Authentication-Results, with which a user could pretend that
+// this server has verified the message (RFC 8601 §5). It changes the message in place.
+func dropAuthenticationResults(message []byte) []byte {
+	kept, read := 0, 0
+	for f := range coremime.Fields(message) {
+		if !bytes.EqualFold(f.Name, []byte("Authentication-Results")) {
+			kept += copy(message[kept:], f.Raw)
+		}
+		read += len(f.Raw)
+	}
+	return append(message[:kept], message[read:]...)
+}
+
+// checkAuthors refuses a message unless its originatorFields have only addresses of the user. A relay would
+// sign it.
 func (u *submission) checkAuthors(ctx context.Context, message []byte) error {
 	if hasLoneCR(message) {
 		return refusal(550, 6, 0, "the message has a CR without an LF")
@@ -185,7 +200,8 @@ func (u *submission) checkAuthors(ctx context.Context, message []byte) error {
 	}
 	list := authors(message)
 	if len(list) == 0 || len(list) > recipientsMax {
-		return refusal(550, 6, 0, "the message needs one field From, with an address")
+		return refusal(550, 6, 0, "the message needs one field From, and a valid address in each of %s",
+			strings.Join(originatorFields, ", "))
 	}
 	for _, author := range list {
 		if err := u.checkOwner(ctx, author.Address); err != nil {
@@ -201,8 +217,12 @@ func hasLoneCR(message []byte) bool {
 	return bytes.Count(message, []byte("\r")) != bytes.Count(message, []byte("\r\n"))
 }
 
-// authors returns the addresses in the field From of a message without a lone CR; none unless there is
-// exactly one such field. It accepts no header in which another program might find a second one.
+// originatorFields name who wrote or sent a message (RFC 5322 §3.6.2, §3.6.6). Mail programs show them all.
+var originatorFields = []string{"From", "Sender", "Resent-From", "Resent-Sender"}
+
+// authors returns the addresses in the originatorFields of a message without a lone CR. It returns none
+// unless there is exactly one field From and all these fields parse. It accepts no header in which another
+// program might find further ones.
 func authors(message []byte) []*netmail.Address {
 	m, err := netmail.ReadMessage(bytes.NewReader(message))
 	if err != nil || len(m.Header["From"]) != 1 {
@@ -215,8 +235,17 @@ func authors(message []byte) []*netmail.Address {
 	}
 	anyCharset := func(_ string, r io.Reader) (io.Reader, error) { return r, nil } // of display names
 	parser := netmail.AddressParser{WordDecoder: &mime.WordDecoder{CharsetReader: anyCharset}}
-	list, _ := parser.ParseList(m.Header.Get("From"))
-	return list
+	var all []*netmail.Address
+	for _, name := range originatorFields {
+		for _, value := range m.Header[name] {
+			list, err := parser.ParseList(value)
+			if err != nil || len(list) == 0 {
+				return nil
+			}
+			all = append(all, list...)
+		}
+	}
+	return all
 }
 
 // Reset implements smtp.Session.
