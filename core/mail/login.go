@@ -76,6 +76,19 @@ func (u *user) rootsOf(p *profile, c cipher.AEAD) []byte {
 	return nil
 }
 
+// UserID returns an id that is the same for a user's address and all its aliases.
+//
+// Errors: ErrNoUser.
+func (s *Store) UserID(ctx context.Context, address string) (string, error) {
+	u, err := s.find(ctx, address)
+	if noBucket(err) {
+		return "", ErrNoUser
+	} else if err != nil {
+		return "", err
+	}
+	return u.name, nil
+}
+
 // Login returns the account of an address or alias. Close it. A password that has logged in is remembered
 // with the account, so only its first login is slow.
 //

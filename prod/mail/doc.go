@@ -7,7 +7,8 @@
 // The rules, which the tests cite:
 //
 //  1. A password is accepted only by TLS, or from this machine.
-//  2. An address may send ten wrong passwords, and then one a minute.
+//  2. An address may send ten wrong passwords, and then one a minute. An account takes fifty, and then
+//     one a minute, from addresses that have not logged in to it.
 //  3. LMTP accepts only clients on this machine, and in the networks that the operator names.
 //  4. A message is refused for good only if trying again cannot help. A message that was cut off is not
 //     delivered, unless its own author ends TLS in order within the last chunk of BDAT.

@@ -21,6 +21,7 @@ import (
 
 	"granary/core/api/k2v/client"
 	"granary/core/auth"
+	"granary/core/fair"
 	coremail "granary/core/mail"
 	"granary/core/rt"
 	"granary/core/s3client"
@@ -44,9 +45,15 @@ const (
 const messageMax = 256 << 10
 
 // quick is the real vault without the time that passwords take.
-type quick struct{ *mail.Vault }
+type quick struct {
+	*mail.Vault
+	observe func(context.Context) // is called for each password; may be nil
+}
 
-func (quick) Stretch(_ context.Context, password string, salt []byte) ([]byte, error) {
+func (q quick) Stretch(ctx context.Context, password string, salt []byte) ([]byte, error) {
+	if q.observe != nil {
+		q.observe(ctx)
+	}
 	sum := sha256.Sum256(append([]byte(password), salt...))
 	return sum[:], nil
 }
@@ -58,7 +65,11 @@ type rig struct {
 	server *mail.Server
 	trust  *tls.Config // of clients
 	down   atomic.Bool // no request reaches the node
+
+	stretchedFor atomic.Value // the fair.Client of the latest password check
 }
+
+func (r *rig) noteClient(ctx context.Context) { r.stretchedFor.Store(fair.Of(ctx)) }
 
 func newRig(t *testing.T, change func(*mail.Config)) *rig {
 	t.Helper()
@@ -67,8 +78,9 @@ func newRig(t *testing.T, change func(*mail.Config)) *rig {
 	c.Data.Fsync, c.Metadata.Fsync = false, false
 	d := must(daemon.Start(t.Context(), daemon.Options{Config: c, Dev: true, Log: io.Discard}))
 	r, env, key := &rig{T: t}, sched.New(rt.NodeID{}, sched.Options{}), d.Dev()
-	r.store = coremail.New(env, coremail.Config{Vault: quick{mail.NewVault(env)}, MessageMax: messageMax,
-		S3: s3client.Bucket{Env: env, HTTP: r, Endpoint: d.S3URL(), Key: key.KeyID, Secret: key.Secret},
+	r.store = coremail.New(env, coremail.Config{MessageMax: messageMax,
+		Vault: quick{mail.NewVault(env), r.noteClient},
+		S3:    s3client.Bucket{Env: env, HTTP: r, Endpoint: d.S3URL(), Key: key.KeyID, Secret: key.Secret},
 		K2V: client.Client{HTTP: r, Endpoint: d.K2VURL(), Region: c.S3.Region, Key: auth.KeyID(key.KeyID),
 			Secret: auth.Secret(key.Secret), Now: time.Now}})
 	must(r.store.AddUser(t.Context(), alice, password, 0))

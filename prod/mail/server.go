@@ -48,7 +48,7 @@ type Server struct {
 	imap       *imap.Server
 	lmtp       *smtp.Server
 	submission *smtp.Server
-	guesses    *guesses
+	guesses    *guesses        // by client
 	memory     *fair.Semaphore // for messages in hand, in bytes
 	relayed    *fair.Semaphore // transactions at the relay
 
@@ -56,6 +56,9 @@ type Server struct {
 	background *rt.Group // the work of the store
 	stopping   context.Context
 	stop       context.CancelFunc
+
+	accountGuesses *guesses // by account, for other machines
+	familiar       familiarNetworks
 }
 
 // New returns a Server, and starts the background work of its store. Stop must follow.
@@ -66,7 +69,8 @@ func New(c Config) *Server {
 	if c.Audit == nil {
 		c.Audit = func(audit.Entry) {}
 	}
-	s := &Server{Config: c, guesses: newGuesses(c.Env), relayed: fair.NewSemaphore(c.Env, relayedMax),
+	s := &Server{Config: c, guesses: newGuesses(c.Env, failuresMax),
+		accountGuesses: newGuesses(c.Env, accountFailuresMax), relayed: fair.NewSemaphore(c.Env, relayedMax),
 		memory:     fair.NewSemaphore(c.Env, max(memoryMin, memoryMessages*c.Store.MessageMax())),
 		background: rt.NewGroup(c.Env, c.Env.Background())}
 	s.stopping, s.stop = c.Env.WithCancel(c.Env.Background())

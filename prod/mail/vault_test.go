@@ -75,7 +75,7 @@ func TestRule2AtOnce(t *testing.T) {
 	for _, failure := range []error{mail.ErrPassword, errLoginsWait} {
 		synctest.Test(t, func(t *testing.T) {
 			var tried atomic.Int64
-			g, answer := newGuesses(sched.New(rt.NodeID{}, sched.Options{})), make(chan struct{})
+			g, answer := newGuesses(sched.New(rt.NodeID{}, sched.Options{}), failuresMax), make(chan struct{})
 			for range 100 {
 				go g.try(t.Context(), "client", func() error {
 					tried.Add(1)
