@@ -37,6 +37,13 @@ func CheckName(name string) error {
 	return nil
 }
 
+// MailKey is the id of the access key that owns the buckets of mail.
+const MailKey = "granary-mail"
+
+// MailDirectory is the bucket with the addresses of mail. Only MailKey may create it: another owner could
+// keep mail from being set up, or route it to buckets of their own.
+const MailDirectory = "mail"
+
 // Limits of an access key, in bytes.
 const (
 	KeyIDMax     = 128

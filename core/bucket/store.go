@@ -261,6 +261,10 @@ func (s *Store) Create(ctx context.Context, name string, owner KeyID) (Bucket, e
 	if err := CheckName(name); err != nil {
 		return Bucket{}, err
 	}
+	if name == MailDirectory && owner != MailKey {
+		return Bucket{}, fmt.Errorf("bucket name %q: %w: it is reserved for the mail server", name,
+			ErrInvalidName)
+	}
 	id := s.env.Secret(len(BucketID{}))
 	n, err := s.changeName(ctx, name, func(n nameRecord) (bucketIncarnation, error) {
 		now := n.Incarnation

@@ -362,3 +362,14 @@ func TestUnknownKeysAreLimited(t *testing.T) {
 		t.Errorf("later: %v", err)
 	}
 }
+
+// TestMailBucketIsReserved: only the key of the mail server can create the bucket of its addresses.
+func TestMailBucketIsReserved(t *testing.T) {
+	w := newTown(t, 1)
+	if _, err := w.create(0, "mail", "tenant"); !errors.Is(err, bucket.ErrInvalidName) {
+		t.Errorf("a tenant: %v", err)
+	}
+	if _, err := w.create(0, "mail", bucket.MailKey); err != nil {
+		t.Errorf("the mail server: %v", err)
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"net/textproto"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,6 +20,7 @@ import (
 	"github.com/emersion/go-imap/v2"
 	"github.com/emersion/go-imap/v2/imapclient"
 
+	"granary/core/api/admin"
 	"granary/core/api/k2v/client"
 	"granary/core/auth"
 	"granary/core/fair"
@@ -71,13 +73,28 @@ type rig struct {
 
 func (r *rig) noteClient(ctx context.Context) { r.stretchedFor.Store(fair.Of(ctx)) }
 
+// importMailKey creates the access key of mail, with a known secret.
+func importMailKey(t *testing.T, d *daemon.Daemon) daemon.Credentials {
+	key := daemon.Credentials{KeyID: admin.MailKey, Secret: "secret-of-the-mail-key"}
+	socket := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
+		DialContext: func(context.Context, string, string) (net.Conn, error) {
+			return net.Dial("unix", filepath.Join(d.Data(), "admin.sock"))
+		}}}
+	resp := must(socket.Post("http://node/v1/keys/import", "application/json", strings.NewReader(
+		`{"id":"`+key.KeyID+`","secret":"`+key.Secret+`","create_buckets":true}`)))
+	if resp.Body.Close(); resp.StatusCode != http.StatusOK {
+		t.Fatalf("import the key of mail: %s", resp.Status)
+	}
+	return key
+}
+
 func newRig(t *testing.T, change func(*mail.Config)) *rig {
 	t.Helper()
 	c := config.Default()
 	c.Data.Folder, c.S3.Listen, c.K2V.Listen = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0"
 	c.Data.Fsync, c.Metadata.Fsync = false, false
 	d := must(daemon.Start(t.Context(), daemon.Options{Config: c, Dev: true, Log: io.Discard}))
-	r, env, key := &rig{T: t}, sched.New(rt.NodeID{}, sched.Options{}), d.Dev()
+	r, env, key := &rig{T: t}, sched.New(rt.NodeID{}, sched.Options{}), importMailKey(t, d)
 	r.store = coremail.New(env, coremail.Config{MessageMax: messageMax,
 		Vault: quick{mail.NewVault(env), r.noteClient},
 		S3:    s3client.Bucket{Env: env, HTTP: r, Endpoint: d.S3URL(), Key: key.KeyID, Secret: key.Secret},

@@ -66,11 +66,12 @@ func Sites(seed uint64, roundTrip time.Duration) Options {
 	return o
 }
 
-// MakeKey creates an access key that may create buckets. It runs the world meanwhile.
+// MakeKey creates the access key of mail, which may create buckets.
 func (w *World) MakeKey() (key bucket.Key, err error) {
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		return w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			key, err = n.Buckets().CreateKey(ctx, "of the world", true)
+			key, err = n.Buckets().PutKey(ctx, bucket.Key{ID: bucket.MailKey, Name: "of the world",
+				Secret: "secret of the mail key", CreateBuckets: true})
 			return err
 		})
 	})

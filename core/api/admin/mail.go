@@ -13,7 +13,7 @@ import (
 )
 
 // MailKey is the id of the access key that owns the buckets of mail.
-const MailKey = "granary-mail"
+const MailKey = bucket.MailKey
 
 // MailPath begins the paths that lead to the buckets of mail. s3 or k2v follows, then the path there.
 const MailPath = "/v1/mail/"
