@@ -80,6 +80,7 @@ type Config struct {
 	Domains   []string     // roots of virtual-host style names
 	SigV2     auth.SigV2   // what S3 clients may sign by Signature Version 2
 	Sites     []string     // domains of web sites, as web.Config has them
+	Reserved  []string     // host names under which no web site is served, as web.Config has them
 	SiteURL   string       // as s3.Config has it
 	Compress  bool         // compress blocks
 	ValueMax  int          // of one K2V value, in bytes; 0: k2v.ValueMax
@@ -248,7 +249,7 @@ func (n *Node) compose(c Config) error {
 		Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay}
 	n.s3 = s3.New(n.s3Config)
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, Objects: n.objects, S3: n.s3,
-		Domains: c.Sites, Rates: c.Rates, Audit: c.Audit})
+		Domains: c.Sites, Reserved: c.Reserved, Rates: c.Rates, Audit: c.Audit})
 	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Region: c.Region,
 		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas}
 	n.k2v = k2vapi.New(n.k2vConfig)

@@ -141,10 +141,14 @@ func (c *Certificates) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error)
 
 // ready reports whether a handshake waits for no order: it is a challenge, or its certificate is here.
 func (c *Certificates) ready(hello *tls.ClientHelloInfo) bool {
-	name := strings.ToLower(hello.ServerName)
-	return name != "" && slices.Equal(hello.SupportedProtos, []string{Protocol}) ||
-		slices.ContainsFunc(c.cache.AllMatchingCertificates(name),
+	return IsChallenge(hello) ||
+		slices.ContainsFunc(c.cache.AllMatchingCertificates(strings.ToLower(hello.ServerName)),
 			func(cert certmagic.Certificate) bool { return !cert.Expired() })
+}
+
+// IsChallenge reports whether a handshake asks for the answer to a TLS challenge, not for a certificate.
+func IsChallenge(hello *tls.ClientHelloInfo) bool {
+	return hello.ServerName != "" && slices.Equal(hello.SupportedProtos, []string{Protocol})
 }
 
 // Answer returns a handler that answers the authority's HTTP challenges and passes other requests to next.

@@ -120,6 +120,8 @@ type Web struct {
 	TLSKey  string
 	// HTTPListen accepts plain HTTP and redirects it to Listen. Empty: none.
 	HTTPListen string
+	// ReservedHosts are further names under which no site is served; "*.DOMAIN" is all names below DOMAIN.
+	ReservedHosts []string
 }
 
 // TLS reports whether browsers connect by TLS.

@@ -140,6 +140,9 @@ func (c *Config) keys() []key {
 			"Parent domains of the sites: with [\"web.example.org\"], the host\n" +
 				"blog.web.example.org is the bucket blog. Any other host is the bucket of its\n" +
 				"own name."},
+		{"web.reserved_hosts", &c.Web.ReservedHosts,
+			"Your own host names, under which no bucket is served, such as \"www.example.org\"\n" +
+				"or \"*.example.org\". The names in this configuration are always reserved."},
 		{"web.tls_cert", &c.Web.TLSCert,
 			"Certificate chain in PEM. Empty: plain HTTP, see s3.plain_http. \"acme\": from [acme]."},
 		{"web.tls_key", &c.Web.TLSKey,

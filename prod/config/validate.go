@@ -152,6 +152,9 @@ func (l *loader) validateWeb(w Web) {
 	l.check("web.listen", checkAddr(w.Listen, true))
 	l.check("web.http_listen", checkAddr(w.HTTPListen, true))
 	l.checkDomains("web.domains", w.Domains)
+	for _, host := range w.ReservedHosts {
+		l.checkDomains("web.reserved_hosts", []string{strings.TrimPrefix(host, "*.")})
+	}
 	l.checkPair("web", w.TLSCert, w.TLSKey)
 	if w.HTTPListen != "" && (w.Listen == "" || !w.TLS()) {
 		l.fault(l.where("web.http_listen"), "web.http_listen: needs web.listen and web.tls_cert: "+

@@ -85,6 +85,7 @@ func TestACME(t *testing.T) {
 		c.Web = config.Web{Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Domains: []string{"web.example"},
 			TLSCert: config.ACME}
 		c.ACME = config.Authority{Email: "me@web.example", Directory: a.URL + wfe.DirectoryPath, Root: a.root}
+		c.S3.Domains = []string{"s3.example"}
 		c.Mail.Host, c.Mail.IMAPSListen, c.Mail.TLSCert = "mail.example", "127.0.0.1:0", config.ACME
 	})
 	trust := a.check(t, ds[2])
@@ -146,8 +147,10 @@ func TestACME(t *testing.T) {
 			t.Errorf("certificates %s and %s for one site", first, serial)
 		}
 	}
-	if _, err := visit(ds[1], "private.web.example"); err == nil {
-		t.Error("a bucket that is no site has a certificate")
+	for _, host := range []string{"private.web.example", "private.s3.example"} {
+		if _, err := visit(ds[0], host); err == nil {
+			t.Errorf("a bucket that is no site has a certificate for %s", host)
+		}
 	}
 	nameless := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}}
 	c, err := nameless.DialContext(ctx, "tcp", ds[2].Mail().Listen[config.IMAPS])

@@ -171,7 +171,7 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	n, err := node.Open(ctx, node.Config{Env: d.env, Transport: d.transport, KV: d.kv, Disk: d.disk.Array,
 		Spool: d.disk.Spool, Identity: identity, Name: d.name(), Addr: d.transport.Addr(),
 		Region: c.S3.Region, Domains: c.S3.Domains, SigV2: sigV2, Sites: c.Web.Domains,
-		SiteURL: d.WebURL(), ValueMax: int(c.K2V.ValueMax),
+		Reserved: reservedHosts(c), SiteURL: d.WebURL(), ValueMax: int(c.K2V.ValueMax),
 		Room: d.room.check, GC: gc, RemoveDelay: min(10*time.Minute, gc.Every),
 		Audit: d.noted, Encrypted: d.folder.key != nil,
 		Rates:      fair.NewRates(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),

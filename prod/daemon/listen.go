@@ -44,7 +44,7 @@ type listeners struct {
 	cleanup func() // removes the socket
 	// acme returns the certificate of a listener without a certificate file. It is set before any request is
 	// served.
-	acme func(*tls.ClientHelloInfo) (*tls.Certificate, error)
+	acme func(listener string, h *tls.ClientHelloInfo) (*tls.Certificate, error)
 }
 
 func (l *listeners) close() {
@@ -139,7 +139,9 @@ func (l *listeners) tlsConfig(what, cert, secret string, protocols []string) (*t
 		return nil, nil
 	case config.ACME:
 		conf.NextProtos = append(slices.Clip(protocols), acme.Protocol)
-		conf.GetCertificate = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) { return l.acme(h) }
+		conf.GetCertificate = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			return l.acme(what, h)
+		}
 	default:
 		files, err := newCertificate(cert, secret, l.log)
 		if err != nil {

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"net/http"
 	"net/url"
@@ -10,11 +11,29 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/api/web"
 	"granary/core/fair"
 	"granary/prod/acme"
 	"granary/prod/config"
 	"granary/prod/inbound"
 )
+
+// webListener is the name of the listeners for browsers.
+const webListener = "web sites"
+
+// reservedHosts returns the operator's host names, under which tenants must not serve sites.
+func reservedHosts(c config.Config) []string {
+	hosts := append([]string{"localhost", c.Mail.Host, c.Peers.Advertise}, c.Web.ReservedHosts...)
+	for _, domain := range c.S3.Domains {
+		hosts = append(hosts, domain, "*."+domain)
+	}
+	for _, origin := range []string{c.Admin.URL, c.Admin.S3URL} {
+		if u, err := url.Parse(origin); err == nil {
+			hosts = append(hosts, u.Host)
+		}
+	}
+	return hosts
+}
 
 // listenWeb opens the listeners for browsers.
 func (l *listeners) listenWeb(c config.Config) (err error) {
@@ -23,10 +42,10 @@ func (l *listeners) listenWeb(c config.Config) (err error) {
 		return nil
 	}
 	places := l.places("web", c.S3.ConnectionsMax)
-	l.web, err = l.listenTCP("web sites", "web.listen", w.Listen, w.TLSCert, w.TLSKey,
+	l.web, err = l.listenTCP(webListener, "web.listen", w.Listen, w.TLSCert, w.TLSKey,
 		[]string{"h2", "http/1.1"}, places)
 	if err == nil && w.HTTPListen != "" {
-		l.http, err = l.listenTCP("web sites", "web.http_listen", w.HTTPListen, "", "", nil, places)
+		l.http, err = l.listenTCP(webListener, "web.http_listen", w.HTTPListen, "", "", nil, places)
 	}
 	return err
 }
@@ -114,8 +133,14 @@ func (d *Daemon) openACME() (err error) {
 	if d.acme, err = acme.New(o); err != nil {
 		return err
 	}
-	d.listeners.acme = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	d.listeners.acme = func(listener string, h *tls.ClientHelloInfo) (*tls.Certificate, error) {
 		h.Conn.SetDeadline(time.Now().Add(acmeTimeout))
+		// A certificate for a bucket's S3 host name would show visitors that the bucket exists.
+		if listener == webListener && !acme.IsChallenge(h) {
+			if _, err := d.node.Web().Find(h.Context(), h.ServerName); errors.Is(err, web.ErrNoSite) {
+				return nil, err
+			}
+		}
 		return d.acme.Get(h)
 	}
 	return nil
@@ -136,7 +161,8 @@ func (d *Daemon) serves(ctx context.Context, host string) error {
 			return err
 		}
 	}
-	return d.node.Web().Serves(ctx, host)
+	_, err := d.node.Web().Find(ctx, host)
+	return err
 }
 
 // toTLS redirects a browser to the same page by TLS.

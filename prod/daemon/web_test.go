@@ -13,6 +13,7 @@ import (
 	"granary/core/api/audit"
 	"granary/core/fair"
 	"granary/core/rt"
+	"granary/core/website"
 	"granary/prod/sched"
 )
 
@@ -106,5 +107,27 @@ func TestStreamsAreBounded(t *testing.T) {
 	ask(next[0]) // all places are free again
 	if want := map[string]int{"192.0.2.1:1": 8, "192.0.2.2:1": 1}; !maps.Equal(served, want) {
 		t.Errorf("served %v, want %v", served, want)
+	}
+}
+
+// TestOperatorHostsAreReserved: a tenant's site is not served under a host name of the configuration.
+func TestOperatorHostsAreReserved(t *testing.T) {
+	opts := options(t.TempDir())
+	c := &opts.Config
+	c.S3.Domains, c.Mail.Host, c.Admin.URL = []string{"s3.example"}, "mx.example", "https://ops.example:3903"
+	c.Web.ReservedHosts = []string{"*.corp.example"}
+	d := start(t, opts)
+	for _, host := range []string{"s3.example", "a.s3.example", "mx.example", "ops.example", "localhost",
+		"www.corp.example", "tenant.example"} {
+		b, err := d.node.Buckets().Create(t.Context(), host, "tenant")
+		if err == nil {
+			err = d.node.Buckets().SetSite(t.Context(), b, &website.Site{Index: "index.html"})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := d.node.Web().Find(t.Context(), host); (err == nil) != (host == "tenant.example") {
+			t.Errorf("%s: %v", host, err)
+		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"granary/core/object"
 	"granary/core/policy"
 	"granary/core/table"
+	"granary/core/website"
 )
 
 // signed returns the request as the signature covers it.
@@ -133,6 +134,9 @@ func (c *call) findBucket() (bucket.Bucket, error) {
 		return c.h.buckets.ByName(c.ctx, c.bucketName)
 	}
 	if c.opID == opDeleteObjects || c.opID == opPutObjectTagging { // a body that may be refused as a whole
+		return bucket.Bucket{}, errUnsigned()
+	}
+	if website.IsValidationKey(string(c.key)) && c.hostBucket() != "" {
 		return bucket.Bucket{}, errUnsigned()
 	}
 	b, err := c.h.buckets.Local(c.ctx, c.bucketName)

@@ -55,3 +55,14 @@ func TestExpiredKey(t *testing.T) {
 		t.Errorf("%d %s", resp.StatusCode, text)
 	}
 }
+
+// TestValidationPaths: a public bucket cannot answer a certificate authority under its host name.
+func TestValidationPaths(t *testing.T) {
+	const key, host = ".well-known/acme-challenge/token", "bucket.s3.example.org"
+	w := newWorld(t)
+	w.put(key, "proof")
+	w.setPolicy(allowed("Allow", "*", "s3:GetObject", "/*"))
+	w.must(403, ask{method: "GET", host: host, target: "/" + key, key: "-"})
+	w.must(200, ask{method: "GET", host: host, target: "/" + key})
+	w.must(200, ask{method: "GET", target: "/bucket/" + key, key: "-"})
+}

@@ -4,7 +4,8 @@
 // The contract with the caller:
 //
 //  1. The host of a request names the bucket: BUCKET.DOMAIN for one of the domains, else a bucket that is
-//     named like the host. It is served if it has a website configuration (package website).
+//     named like the host. It is served if it has a website configuration (package website), and the
+//     host is not reserved. All other hosts get the same answer, whether or not their bucket exists.
 //  2. A site shows what an unsigned GetObject may read, and nothing else: every object comes from the S3
 //     endpoint, which knows nothing of the site. Ranges, conditions and checks are the endpoint's.
 //  3. Credentials in a request are ignored.

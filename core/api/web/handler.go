@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -37,6 +38,9 @@ type Config struct {
 	S3 http.Handler
 	// Domains are the parents of buckets' host names, without ports.
 	Domains []string
+	// Reserved are the operator's host names, under which no bucket is served, nor under Domains themselves.
+	// "*.example.org" reserves all names below example.org, unless an equal or longer domain has sites.
+	Reserved []string
 	// Rates are those of S3. A visit counts as one request, whatever it asks of S3.
 	Rates *fair.Rates
 	// Audit takes an entry for each visit that asked nothing of S3.
@@ -110,37 +114,61 @@ func (v *visit) audit() {
 	}
 }
 
-// errNoSite means that a bucket is not served as a web site.
-var errNoSite = errors.New("the bucket is not served as a web site")
+// ErrNoSite means that no web site is served under a host name. It does not say whether a bucket of that name
+// exists, which strangers must not learn.
+var ErrNoSite = errors.New("there is no web site of this name")
 
-// Serves returns why a host is no web site, nil if it is one.
+// Find returns the bucket of a host's site.
 //
-// Errors: those of Buckets.Local.
-func (h *Handler) Serves(ctx context.Context, host string) error {
-	_, err := h.find(ctx, host)
-	return err
-}
-
-// find returns the bucket of the host's site.
-func (h *Handler) find(ctx context.Context, host string) (bucket.Bucket, error) {
+// Errors: ErrNoSite; *quorum.Error.
+func (h *Handler) Find(ctx context.Context, host string) (bucket.Bucket, error) {
+	if h.isReserved(host) {
+		return bucket.Bucket{}, ErrNoSite
+	}
 	b, err := h.Buckets.Local(ctx, h.bucketName(host))
-	if err == nil && b.Site == nil {
-		err = errNoSite
+	if err == nil && b.Site == nil || errors.Is(err, bucket.ErrNoSuchBucket) ||
+		errors.Is(err, bucket.ErrInvalidName) {
+		return bucket.Bucket{}, ErrNoSite
 	}
 	return b, err
 }
 
+// isReserved reports whether a host is one of the operator's names.
+func (h *Handler) isReserved(host string) bool {
+	host = normalizeHost(host)
+	matched := 0 // length of the longest domain of sites that the host is in
+	for _, domain := range h.Domains {
+		if domain = normalizeHost(domain); host == domain {
+			return true
+		} else if strings.HasSuffix(host, "."+domain) {
+			matched = max(matched, len(domain))
+		}
+	}
+	return slices.ContainsFunc(h.Reserved, func(name string) bool {
+		if domain, wildcard := strings.CutPrefix(normalizeHost(name), "*."); wildcard {
+			return len(domain) > matched && strings.HasSuffix(host, "."+domain)
+		}
+		return host == normalizeHost(name)
+	})
+}
+
+// normalizeHost returns a host name in lower case, without a port or a final dot.
+func normalizeHost(host string) string {
+	return strings.ToLower(strings.TrimSuffix((&url.URL{Host: host}).Hostname(), "."))
+}
+
 // enter finds the site that the host names. The zero refusal means that there is one.
 func (v *visit) enter() refusal {
-	b, err := v.h.find(v.http.Context(), v.http.Host)
+	if website.IsValidationKey(v.key) { // before the site's redirects, which an authority would follow
+		return refusal{Status: http.StatusNotFound, Code: "NoSuchKey",
+			Message: "This path is reserved for the validation of certificates."}
+	}
+	b, err := v.h.Find(v.http.Context(), v.http.Host)
 	name := v.h.bucketName(v.http.Host)
 	switch {
-	case errors.Is(err, bucket.ErrNoSuchBucket), errors.Is(err, bucket.ErrInvalidName):
+	case errors.Is(err, ErrNoSite):
 		return refusal{Status: http.StatusNotFound, Code: "NoSuchBucket",
-			Message: "There is no bucket of this name.", Bucket: name}
-	case errors.Is(err, errNoSite):
-		return refusal{Status: http.StatusNotFound, Code: "NoSuchWebsiteConfiguration",
-			Message: "The bucket is not served as a web site.", Bucket: name}
+			Message: "There is no web site of this name.", Bucket: name}
 	case err != nil:
 		v.h.Env.Warn("the bucket of a web site could not be looked up", "bucket", name, "err", err)
 		return refusal{Status: http.StatusServiceUnavailable, Code: "ServiceUnavailable",
@@ -152,7 +180,7 @@ func (v *visit) enter() refusal {
 
 // bucketName returns the name of the bucket that a host stands for.
 func (h *Handler) bucketName(host string) string {
-	host = strings.ToLower(strings.TrimSuffix((&url.URL{Host: host}).Hostname(), "."))
+	host = normalizeHost(host)
 	for _, domain := range h.Domains {
 		if name, ok := strings.CutSuffix(host, "."+strings.ToLower(domain)); ok {
 			return name

@@ -149,7 +149,7 @@ func TestSites(t *testing.T) {
 			headers{"X-Amz-Error-Code": "NoSuchKey"}},
 		{"HEAD blog.web.example/none", nil, 404, "", headers{"X-Amz-Error-Code": "NoSuchKey"}},
 		{"GET blog.web.example/secret.txt", nil, 403, "oops", headers{"X-Amz-Error-Code": "AccessDenied"}},
-		{"GET plain.web.example/", nil, 404, "Code: NoSuchWebsiteConfiguration", nil},
+		{"GET plain.web.example/", nil, 404, "Code: NoSuchBucket", nil},
 		{"GET none.web.example/", nil, 404, "Code: NoSuchBucket",
 			headers{"Content-Type": "text/html; charset=utf-8"}},
 		{"GET down.web.example/", nil, 503, "Code: ServiceUnavailable", headers{"Retry-After": "2"}},
