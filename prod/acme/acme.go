@@ -57,9 +57,12 @@ type Options struct {
 	// Root is a PEM file with the root certificates of the authority. Empty: the system's.
 	Root  string
 	Files *bucket.Store
-	// Allow returns why a name gets no certificate, nil if it may have one.
-	Allow func(ctx context.Context, name string) error
-	Log   io.Writer
+	// Allow returns the tenant that has chosen a name, empty for a name of the operator. Its error says why
+	// the name gets no certificate.
+	Allow func(ctx context.Context, name string) (tenant string, err error)
+	// TenantNamesMax is for how many new names of tenants the cluster orders certificates in a week.
+	TenantNamesMax int
+	Log            io.Writer
 	// Host and TLSPort are where this node listens with TLS, HTTPPort where it listens without. 0: nowhere.
 	Host              string
 	TLSPort, HTTPPort int
@@ -73,6 +76,7 @@ type Certificates struct {
 
 	waiting *fair.Semaphore
 	orders  *fair.Limiter // by name, in seconds
+	tenants *tenantLimits
 }
 
 // New returns the certificates of a node. It sends no request yet.
@@ -90,12 +94,16 @@ func New(o Options) (*Certificates, error) {
 	log := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zapcore.EncoderConfig{MessageKey: "message",
 		NameKey: "of"}), zapcore.AddSync(o.Log), zap.WarnLevel))
 	c := &Certificates{waiting: fair.NewSemaphore(o.Env, waitingMax),
-		orders: fair.NewLimiter(o.Env, 1, ordersMax*orderCost)}
+		orders: fair.NewLimiter(o.Env, 1, ordersMax*orderCost), tenants: newTenantLimits(o)}
+	decide := func(ctx context.Context, name string) error {
+		_, err := o.Allow(ctx, name)
+		return err
+	}
 	c.cache = certmagic.NewCache(certmagic.CacheOptions{Logger: log,
 		GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return c.config, nil }})
 	c.config = certmagic.New(c.cache, certmagic.Config{Logger: log, Storage: &storage{files: o.Files},
 		DisableStorageCheck: true, // the check leaves a file with a new name each time
-		OnDemand:            &certmagic.OnDemandConfig{DecisionFunc: o.Allow},
+		OnDemand:            &certmagic.OnDemandConfig{DecisionFunc: decide},
 		ShouldEmitFunc:      func(event string) bool { return event == ordering }, OnEvent: c.limitOrders})
 	c.issuer = certmagic.NewACMEIssuer(c.config, certmagic.ACMEIssuer{CA: o.Directory, Email: o.Email,
 		Agreed: true, TrustedRoots: roots, Logger: log, ListenHost: o.Host,
@@ -108,9 +116,9 @@ func New(o Options) (*Certificates, error) {
 // ordering is the event before each order of a certificate. An error prevents the order.
 const ordering = "cert_obtaining"
 
-// limitOrders refuses the order of a name that was ordered too often. certmagic then backs off. With
-// ErrNoRetry, each handshake would take the cluster's lock of the name again.
-func (c *Certificates) limitOrders(_ context.Context, event string, data map[string]any) error {
+// limitOrders refuses the order of a name that was ordered too often, or beyond the limits for tenants.
+// certmagic then backs off. With ErrNoRetry, each handshake would take the cluster's lock of the name again.
+func (c *Certificates) limitOrders(ctx context.Context, event string, data map[string]any) error {
 	if event != ordering {
 		return nil
 	}
@@ -119,7 +127,7 @@ func (c *Certificates) limitOrders(_ context.Context, event string, data map[str
 		return fmt.Errorf("%s was ordered too often: see whether the name leads to this cluster; the next "+
 			"order is possible in %v, or after a restart", name, wait.Round(time.Second))
 	}
-	return nil
+	return c.tenants.admitOrder(ctx, c.config.Storage, name, data["renewal"] == true)
 }
 
 // Get returns the certificate for a client, or for a TLS challenge of the authority. The first client of a

@@ -4,9 +4,12 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -24,9 +27,10 @@ type from struct {
 
 func (f from) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, f.host)} }
 
-func newCertificates(t *testing.T, allow func(context.Context, string) error) *Certificates {
+func newCertificates(t *testing.T, allow func(context.Context, string) (string, error)) *Certificates {
 	t.Helper()
-	c, err := New(Options{Env: sched.New(rt.NodeID{}, sched.Options{}), Allow: allow, Log: io.Discard})
+	c, err := New(Options{Env: sched.New(rt.NodeID{}, sched.Options{}), Allow: allow, Log: io.Discard,
+		TenantNamesMax: 4})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,12 +42,12 @@ func newCertificates(t *testing.T, allow func(context.Context, string) error) *C
 // handshakes that wait, and then another one is still served. One that need not wait is always served.
 func TestHandshakesAreBounded(t *testing.T) {
 	errUnknown, entered, leave := errors.New("no such site"), make(chan bool), make(chan bool)
-	c := newCertificates(t, func(_ context.Context, name string) error {
+	c := newCertificates(t, func(_ context.Context, name string) (string, error) {
 		if strings.HasSuffix(name, ".slow") {
 			entered <- true
 			<-leave
 		}
-		return errUnknown
+		return "", errUnknown
 	})
 	get := func(host byte, name string) error {
 		_, err := c.Get(&tls.ClientHelloInfo{ServerName: name, Conn: from{host: host}})
@@ -76,7 +80,7 @@ func TestHandshakesAreBounded(t *testing.T) {
 
 // TestOrdersAreLimited: a name whose orders fail does not use up those of the other names.
 func TestOrdersAreLimited(t *testing.T) {
-	c := newCertificates(t, nil)
+	c := newCertificates(t, func(context.Context, string) (string, error) { return "", nil })
 	order := func(name string) error {
 		return c.config.OnEvent(t.Context(), ordering, map[string]any{"identifier": name})
 	}
@@ -88,5 +92,60 @@ func TestOrdersAreLimited(t *testing.T) {
 	}
 	if err := order("b.example"); err != nil {
 		t.Errorf("another name: %v", err)
+	}
+}
+
+// newTenantNode returns a function that orders NAME.TENANT at a node whose cluster has its files in a folder.
+// A name without a dot is the operator's.
+func newTenantNode(t *testing.T, folder string) func(name string, renewal bool) error {
+	c := newCertificates(t, func(_ context.Context, name string) (string, error) {
+		_, tenant, _ := strings.Cut(name, ".")
+		return tenant, nil
+	})
+	c.config.Storage = &certmagic.FileStorage{Path: folder}
+	return func(name string, renewal bool) error {
+		return c.config.OnEvent(t.Context(), ordering, map[string]any{"identifier": name, "renewal": renewal})
+	}
+}
+
+// TestTenantNamesAreLimited: over all nodes, one tenant gets half of the new names of a week. Retries,
+// renewals, names of an earlier week and the operator's names do not count.
+func TestTenantNamesAreLimited(t *testing.T) {
+	folder := t.TempDir()
+	const old = `[{"name":"old.a","tenant":"a","time":"2020-01-01T00:00:00Z"}]`
+	if err := os.WriteFile(filepath.Join(folder, namesFile), []byte(old), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		name             string
+		renewal, allowed bool
+	}{
+		{"1.a", false, true}, {"2.a", false, true}, {"3.a", false, false}, {"2.a", false, true},
+		{"1.b", false, true}, {"2.b", false, true}, {"1.c", false, false}, {"old.a", true, true},
+		{"operator", false, true},
+	} {
+		if err := newTenantNode(t, folder)(tt.name, tt.renewal); (err == nil) != tt.allowed {
+			t.Errorf("%+v: %v", tt, err)
+		}
+	}
+}
+
+// TestTenantOrdersAreLimited: failing orders of many names use up neither the operator's orders, nor, if they
+// are of one tenant, those of another.
+func TestTenantOrdersAreLimited(t *testing.T) {
+	order := newTenantNode(t, t.TempDir())
+	for i, tenant := range []string{"a", "b", "c"} {
+		placed := 0
+		for n := range 2 * tenantOrdersMax {
+			if order(fmt.Sprintf("%d.%s", n, tenant), true) == nil {
+				placed++
+			}
+		}
+		if want := [...]int{tenantOrdersMax, tenantOrdersMax, 0}[i]; placed != want {
+			t.Errorf("tenant %s placed %d orders, want %d", tenant, placed, want)
+		}
+	}
+	if err := order("operator", false); err != nil {
+		t.Error(err)
 	}
 }

@@ -135,6 +135,8 @@ type Authority struct {
 	Email     string
 	Directory string
 	Root      string // empty: the root certificates of the system
+	// TenantNamesMax is for how many new host names of buckets the cluster orders certificates in a week.
+	TenantNamesMax int
 }
 
 // WebPort is the port at which a --dev store serves web sites.
@@ -213,7 +215,7 @@ func Default() Config {
 			IdleTimeout: 2 * time.Minute, ConnectionsMax: 4096, BucketsMax: 100,
 		},
 		K2V:      K2V{ValueMax: 1 << 20},
-		ACME:     Authority{Directory: "https://acme-v02.api.letsencrypt.org/directory"},
+		ACME:     Authority{Directory: "https://acme-v02.api.letsencrypt.org/directory", TenantNamesMax: 40},
 		Web:      Web{Domains: []string{"web.localhost"}},
 		Mail:     Mail{MessageMax: 50 << 20, KeepDeleted: 7 * 24 * time.Hour},
 		Metadata: Metadata{Fsync: true, SnapshotEvery: time.Hour, Snapshots: 3},

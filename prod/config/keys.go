@@ -156,6 +156,9 @@ func (c *Config) keys() []key {
 			"The authority's directory: Let's Encrypt's, or that of your own authority."},
 		{"acme.root", &c.ACME.Root,
 			"Root certificates of your own authority, in PEM. Empty: the system's."},
+		{"acme.tenant_names_max", &c.ACME.TenantNamesMax,
+			"New host names of buckets that get certificates in a week, half of them for one\n" +
+				"access key. Keep it below the authority's limit, so that your own names have room."},
 
 		{"admin.listen", &c.Admin.Listen,
 			"Address of the console and the admin API, also for /livez, /readyz and /metrics.\n" +

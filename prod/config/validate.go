@@ -87,6 +87,10 @@ func (l *loader) validate() {
 	if !strings.HasPrefix(c.ACME.Directory, "https://") {
 		l.fault(l.where("acme.directory"), "acme.directory: %.80q: want an https:// URL", c.ACME.Directory)
 	}
+	if n := c.ACME.TenantNamesMax; n < 0 || n > tenantNamesTop {
+		l.fault(l.where("acme.tenant_names_max"), "acme.tenant_names_max: %d: want 0 to %d", n,
+			tenantNamesTop)
+	}
 	l.validateAdmin(c.Admin)
 	l.validateAudit(c.Audit)
 	l.validateMetadata(c.Metadata)
@@ -147,6 +151,9 @@ func (l *loader) checkDomains(name string, domains []string) {
 		}
 	}
 }
+
+// tenantNamesTop bounds acme.tenant_names_max, since the names of a week are kept in one small file.
+const tenantNamesTop = 200
 
 func (l *loader) validateWeb(w Web) {
 	l.check("web.listen", checkAddr(w.Listen, true))

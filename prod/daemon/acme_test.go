@@ -84,7 +84,8 @@ func TestACME(t *testing.T) {
 	ds := trio(t, func(_ int, c *config.Config) {
 		c.Web = config.Web{Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Domains: []string{"web.example"},
 			TLSCert: config.ACME}
-		c.ACME = config.Authority{Email: "me@web.example", Directory: a.URL + wfe.DirectoryPath, Root: a.root}
+		c.ACME = config.Authority{Email: "me@web.example", Directory: a.URL + wfe.DirectoryPath, Root: a.root,
+			TenantNamesMax: 6}
 		c.S3.Domains = []string{"s3.example"}
 		c.Mail.Host, c.Mail.IMAPSListen, c.Mail.TLSCert = "mail.example", "127.0.0.1:0", config.ACME
 	})
@@ -100,7 +101,10 @@ func TestACME(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, d := range ds { // the nodes learn of it one after the other
-			for d.serves(ctx, name+".web.example") != nil && name != "private" {
+			for name != "private" {
+				if tenant, _ := d.findTenant(ctx, name+".web.example"); tenant == "me" {
+					break
+				}
 				if err := d.env.Sleep(ctx, time.Millisecond); err != nil {
 					t.Fatal(err)
 				}

@@ -123,7 +123,8 @@ func (d *Daemon) openACME() (err error) {
 	}
 	at := by.Addr().(*net.TCPAddr)
 	o := acme.Options{Env: d.env, Directory: c.ACME.Directory, Email: c.ACME.Email, Root: c.ACME.Root,
-		Files: d.node.Buckets(), Allow: d.serves, Log: d.log.Std("certificates"), TLSPort: at.Port}
+		Files: d.node.Buckets(), Allow: d.findTenant, Log: d.log.Std("certificates"), TLSPort: at.Port,
+		TenantNamesMax: c.ACME.TenantNamesMax}
 	if !at.IP.IsUnspecified() {
 		o.Host = at.IP.String()
 	}
@@ -146,23 +147,22 @@ func (d *Daemon) openACME() (err error) {
 	return nil
 }
 
-// serves returns nil if this store serves a host: as an S3 endpoint, as the name of a bucket there, as the
-// mail server, or as a web site.
-func (d *Daemon) serves(ctx context.Context, host string) error {
-	if m := d.opts.Config.Mail; m.Host != "" && strings.EqualFold(host, m.Host) {
-		return nil
+// findTenant returns the owner of the bucket that a host stands for, as a web site or at the S3 endpoint. It
+// is empty for the S3 endpoint itself and for the mail server. It fails for a host that is not served.
+func (d *Daemon) findTenant(ctx context.Context, host string) (string, error) {
+	c := d.opts.Config
+	isHost := func(name string) bool { return name != "" && strings.EqualFold(host, name) }
+	if isHost(c.Mail.Host) || slices.ContainsFunc(c.S3.Domains, isHost) {
+		return "", nil
 	}
-	for _, domain := range d.opts.Config.S3.Domains {
-		if strings.EqualFold(host, domain) {
-			return nil
-		}
-		if name, ok := strings.CutSuffix(strings.ToLower(host), "."+strings.ToLower(domain)); ok {
-			_, err := d.node.Buckets().Local(ctx, name)
-			return err
+	b, err := d.node.Web().Find(ctx, host)
+	for _, domain := range c.S3.Domains {
+		name, ok := strings.CutSuffix(strings.ToLower(host), "."+strings.ToLower(domain))
+		if ok && errors.Is(err, web.ErrNoSite) {
+			b, err = d.node.Buckets().Local(ctx, name)
 		}
 	}
-	_, err := d.node.Web().Find(ctx, host)
-	return err
+	return string(b.Owner), err
 }
 
 // toTLS redirects a browser to the same page by TLS.
