@@ -23,7 +23,8 @@ func TestPublicNetworks(t *testing.T) {
 		{"around a private range", [][]string{{"11.0.0.0/8", "192.168.0.0/13"}}, true},
 		{"one of each family", [][]string{{"11.0.0.0/8", "2001:db8::/32"}}, false},
 		{"overlapping", [][]string{{"11.1.0.0/16", "11.2.3.4/8"}, {"11.0.0.0/8"}}, false},
-		{"private ranges", [][]string{{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "11.0.0.0/8"}}, false},
+		{"private ranges", [][]string{{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "11.0.0.0/8"}},
+			false},
 		{"offices", [][]string{{"192.0.2.0/24", "198.51.100.7", "2001:db8::1"}}, false},
 	} {
 		var statements []string
