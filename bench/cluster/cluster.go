@@ -307,12 +307,12 @@ func (c *Cluster) WaitStable(ctx context.Context) error {
 	return nil
 }
 
-// MakeKey waits until the cluster is ready and creates a key that may create buckets.
+// MakeKey waits until the cluster is ready and creates a key that may create buckets and enable object lock.
 func (c *Cluster) MakeKey(ctx context.Context) error {
 	if err := c.WaitReady(ctx); err != nil {
 		return err
 	}
-	key, err := c.Nodes[0].CreateKey(ctx, "bench", "--create-buckets")
+	key, err := c.Nodes[0].CreateKey(ctx, "bench", "--create-buckets", "--enable-object-lock")
 	c.Key = key
 	return err
 }

@@ -94,9 +94,10 @@ func (b bucketRow) settings(delta *bucketRow, stamp hlc.Stamp) {
 	}
 	delta.CORS, delta.Level, delta.Policy, delta.Block = b.CORS, b.Level, b.Policy, b.Block
 	delta.Site, delta.Quota, delta.Tags, delta.Lifecycle = b.Site, b.Quota, b.Tags, b.Lifecycle
+	delta.MaxRetention = b.MaxRetention
 	for _, of := range []*hlc.Stamp{&delta.CORS.Stamp, &delta.Level.Stamp, &delta.Policy.Stamp,
 		&delta.Block.Stamp, &delta.Site.Stamp, &delta.Quota.Stamp, &delta.Tags.Stamp,
-		&delta.Lifecycle.Stamp} {
+		&delta.Lifecycle.Stamp, &delta.MaxRetention.Stamp} {
 		*of = stamp
 	}
 }

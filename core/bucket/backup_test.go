@@ -43,7 +43,7 @@ func TestBackup(t *testing.T) {
 		})
 		err = errors.Join(grant, quota, hook, s.SetVersioning(ctx, b, bucket.Versioned),
 			s.SetObjectLock(ctx, b, bucket.ObjectLock{Mode: bucket.Governance, Days: 3}),
-			s.SetPolicy(ctx, b, p), s.SetConsistency(ctx, b, table.Eventual),
+			s.SetPolicy(ctx, b, p), s.SetConsistency(ctx, b, table.Eventual), s.SetMaxRetention(ctx, b, 30),
 			s.SetTags(ctx, b, tag.Set{{Key: "a", Value: "b"}}),
 			s.SetLifecycle(ctx, b, lifecycle.Rules{{ID: "old", Days: 9}}),
 			s.SetCopyTo(ctx, b, &bucket.CopyTo{Endpoint: "http://far", Bucket: "c", Key: "k", Secret: "s"}))

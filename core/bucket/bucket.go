@@ -70,6 +70,8 @@ type Bucket struct {
 	Versioning Versioning
 	// ObjectLock is nil if the bucket has none.
 	ObjectLock *ObjectLock
+	// MaxRetentionDays limits new retentions; 0 means that only the cluster's maximum applies.
+	MaxRetentionDays int
 	// Notification says which webhook is told of changes; nil: none is.
 	Notification *Notification
 	// Quota bounds its content.

@@ -29,6 +29,8 @@ type Key struct {
 	FormerUntil time.Time
 	// QuotaBytes bounds the content of all buckets that it owns together; 0: nothing does.
 	QuotaBytes int64
+	// EnableObjectLock is the right to enable object lock in a bucket, which cannot be undone.
+	EnableObjectLock bool
 }
 
 // String returns the id, so that a Key in a log line does not reveal its secret.
@@ -64,6 +66,7 @@ type keyState struct {
 	Former        string `cbor:"7,keyasint,omitempty"`
 	FormerUntil   int64  `cbor:"8,keyasint,omitempty"`
 	QuotaBytes    int64  `cbor:"9,keyasint,omitempty"`
+	ObjectLock    bool   `cbor:"10,keyasint,omitempty"`
 }
 
 // keyRow is stored under the key's id.
@@ -94,7 +97,8 @@ func (k keyRow) key(id KeyID) (Key, bool) {
 	}
 	return Key{ID: id, Secret: s.Secret, Name: s.Name, CreateBuckets: s.CreateBuckets,
 		Created: time.UnixMilli(s.Created).UTC(), Expires: fromMillis(s.Expires),
-		Former: s.Former, FormerUntil: fromMillis(s.FormerUntil), QuotaBytes: s.QuotaBytes}, true
+		Former: s.Former, FormerUntil: fromMillis(s.FormerUntil), QuotaBytes: s.QuotaBytes,
+		EnableObjectLock: s.ObjectLock}, true
 }
 
 // fromMillis returns a time from a row; 0 is the zero time.
@@ -195,7 +199,7 @@ func (s *Store) writeKey(ctx context.Context, k Key, generation uint64, stamp hl
 	row := keyRow{State: crdt.LWW[keyState]{Stamp: stamp, Value: keyState{Live: true, Secret: k.Secret,
 		Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created.UnixMilli(),
 		Expires: toMillis(k.Expires), Former: k.Former, FormerUntil: toMillis(k.FormerUntil),
-		QuotaBytes: k.QuotaBytes}}}
+		QuotaBytes: k.QuotaBytes, ObjectLock: k.EnableObjectLock}}}
 	row.Generation = generation
 	k, _ = row.key(k.ID)
 	return k, write(ctx, s, s.rows.keys, string(k.ID), row)

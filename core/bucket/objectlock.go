@@ -54,8 +54,12 @@ var ErrVersionsNeeded = errors.New("object lock needs versions")
 // SetObjectLock enables the object lock of a bucket, for good, and replaces its default retention. Of two
 // concurrent changes of that one wins. Rounds: 2. To enable it costs as much as SetVersioning.
 //
-// Errors: ErrVersionsNeeded if the bucket does not keep versions; ErrNoSuchBucket; *quorum.Error.
+// Errors: ErrVersionsNeeded if the bucket does not keep versions; ErrRetentionTooLong; ErrNoSuchBucket;
+// *quorum.Error.
 func (s *Store) SetObjectLock(ctx context.Context, b Bucket, l ObjectLock) error {
+	if err := s.checkRetentionDays(&b, l.days()); err != nil {
+		return err
+	}
 	if b.ObjectLock == nil {
 		n, err := s.changeOpen(ctx, b, func(now *nameRecord) error {
 			if now.Versioning != Versioned {

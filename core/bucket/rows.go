@@ -63,6 +63,8 @@ type bucketRow struct {
 	CopyTo crdt.LWW[*CopyTo] `cbor:"14,keyasint,omitzero"`
 	// Source is nil if the bucket has no read-through.
 	Source crdt.LWW[*Source] `cbor:"15,keyasint,omitzero"`
+	// MaxRetention is in days; 0 if the bucket has no maximum of its own.
+	MaxRetention crdt.LWW[int] `cbor:"16,keyasint,omitzero"`
 }
 
 // Join implements crdt.Lattice.
@@ -77,6 +79,7 @@ func (b bucketRow) Join(o bucketRow) bucketRow {
 			out.Tags, out.Lifecycle = out.Tags.Join(r.Tags), out.Lifecycle.Join(r.Lifecycle)
 			out.Versioning = out.Versioning.Join(r.Versioning)
 			out.ObjectLock = out.ObjectLock.Join(r.ObjectLock)
+			out.MaxRetention = out.MaxRetention.Join(r.MaxRetention)
 			out.Notification = out.Notification.Join(r.Notification)
 			out.CopyTo, out.Source = out.CopyTo.Join(r.CopyTo), out.Source.Join(r.Source)
 		}
@@ -88,7 +91,7 @@ func (b bucketRow) Join(o bucketRow) bucketRow {
 func (b bucketRow) stamp() hlc.Stamp {
 	newest := max(b.Incarnation.Stamp, b.CORS.Stamp, b.Level.Stamp, b.Policy.Stamp, b.Block.Stamp,
 		b.Site.Stamp, b.Quota.Stamp, b.Tags.Stamp, b.Lifecycle.Stamp, b.ObjectLock.Stamp,
-		b.Notification.Stamp, b.CopyTo.Stamp, b.Source.Stamp)
+		b.Notification.Stamp, b.CopyTo.Stamp, b.Source.Stamp, b.MaxRetention.Stamp)
 	for _, g := range b.Grants.All() {
 		newest = max(newest, g.Stamp)
 	}
@@ -104,7 +107,7 @@ func (b bucketRow) bucket(name string, of *policies) (Bucket, bool) {
 		Created: time.UnixMilli(incarnation.Created).UTC(), CORS: b.CORS.Value,
 		Consistency: b.Level.Value, Policy: of.load(name, b.Policy.Value), Block: b.Block.Value,
 		Site: b.Site.Value, Quota: b.Quota.Value, Versioning: b.Versioning.Value, Tags: b.Tags.Value,
-		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value,
+		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value, MaxRetentionDays: b.MaxRetention.Value,
 		Notification: b.Notification.Value, CopyTo: b.CopyTo.Value, Source: b.Source.Value}
 	for key, g := range b.Grants.All() {
 		if g.Value == 0 {

@@ -66,6 +66,9 @@ func drawBucketRow(t *rapid.T) (row bucketRow) {
 			row.Lifecycle.Value = lifecycle.Rules{{Days: days}}
 		}
 	}
+	if rapid.Bool().Draw(t, "maximum retention") {
+		row.MaxRetention = crdt.LWW[int]{Stamp: drawStamp(t), Value: rapid.IntRange(0, 2).Draw(t, "days")}
+	}
 	if rapid.Bool().Draw(t, "notification") {
 		row.Notification = crdt.LWW[*Notification]{Stamp: drawStamp(t)}
 		if url := rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "url"); url != "" {

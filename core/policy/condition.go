@@ -152,6 +152,7 @@ var contextKeys = []contextKey{
 	{"s3:x-amz-server-side-encryption-customer-algorithm", text, false,
 		header("X-Amz-Server-Side-Encryption-Customer-Algorithm"), nil},
 	{"s3:x-amz-storage-class", text, false, header("X-Amz-Storage-Class"), nil},
+	{"s3:object-lock-remaining-retention-days", number, false, remainingRetentionDays, nil},
 	{"s3:RequestObjectTagKeys", text, false, nil, requestTagKeys},
 }
 

@@ -26,7 +26,8 @@ type applyCmd struct {
 // by it: not the keys and buckets without a name in it.
 type declaration struct {
 	Keys map[string]struct {
-		CreateBuckets bool `toml:"create_buckets"`
+		CreateBuckets    bool `toml:"create_buckets"`
+		EnableObjectLock bool `toml:"enable_object_lock"`
 	} `toml:"keys"`
 	Buckets map[string]struct {
 		Owner string      `toml:"owner"`
@@ -122,7 +123,8 @@ func (p *applyPlan) keys(d declaration, have []admin.Key) {
 			p.ids[name] = name
 			p.step(func() error {
 				var k admin.Key
-				in := admin.NewKey{Name: name, CreateBuckets: want.CreateBuckets}
+				in := admin.NewKey{Name: name, CreateBuckets: want.CreateBuckets,
+					EnableObjectLock: want.EnableObjectLock}
 				err := p.a.ask("POST", "/v1/keys", in, &k)
 				p.ids[name] = k.ID
 				return err
@@ -132,6 +134,9 @@ func (p *applyPlan) keys(d declaration, have []admin.Key) {
 		for _, k := range have {
 			if k.ID == id && k.CreateBuckets != want.CreateBuckets {
 				p.fault("keys.%s: create_buckets is %v, and cannot be changed", name, k.CreateBuckets)
+			}
+			if k.ID == id && k.EnableObjectLock != want.EnableObjectLock {
+				p.fault("keys.%s: enable_object_lock is %v, and cannot be changed", name, k.EnableObjectLock)
 			}
 		}
 	}

@@ -288,6 +288,18 @@ func TestGolden(t *testing.T) {
 		"key-import": {"key import GKA --name ci --create-buckets",
 			map[string]string{"POST /v1/keys/import": keyJSON},
 			"the secret on stdin\n"},
+		"key-create-lock": {"key create ci --enable-object-lock",
+			map[string]string{"POST /v1/keys": secretJSON}, ""},
+		"object-lock-status": {"object-lock status", map[string]string{"GET /v1/object-lock": `{
+"max_retention_days":400,"delay_seconds":86400,"requests":[{"id":"0123456789ab","token":"ci",
+"operation":"invite a machine","not_before":"2026-03-05T05:06:07Z","expires":"2026-03-12T05:06:07Z"}]}`}, ""},
+		"object-lock-cancel": {"object-lock cancel 0123456789ab",
+			map[string]string{"DELETE /v1/object-lock/requests/0123456789ab": "{}"}, ""},
+		"object-lock-max": {"object-lock limit 400",
+			map[string]string{"PUT /v1/object-lock": `{"max_retention_days":400}`}, ""},
+		"object-lock-max-bucket": {"object-lock limit 90 --bucket vault", map[string]string{
+			"PUT /v1/buckets/vault/max-retention": `{"name":"vault","max_retention_days":90}`}, ""},
+
 		"key-import-empty": {"key import GKA", nil, "\n"},
 		"key-delete":       {"key delete GKA", map[string]string{"DELETE /v1/keys/GKA": "{}"}, ""},
 		"key-info":         {"key info GKA", map[string]string{"GET /v1/keys/GKA": keyJSON}, ""},

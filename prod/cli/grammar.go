@@ -57,6 +57,8 @@ type grammar struct {
 		History objectHistoryCmd `cmd:"" help:"List the versions of an object."`
 		Restore objectRestoreCmd `cmd:"" help:"Bring objects back to what they were at a time."`
 	} `cmd:"" help:"Versions of objects."`
+	ObjectLock objectLockCmd `cmd:"" help:"Limits and safeguards of object lock."`
+
 	K2V  k2vCmd  `cmd:"" name:"k2v" help:"Items of concurrent values under two keys."`
 	Mail mailCmd `cmd:"" help:"Mail, and its users."`
 	Site struct {

@@ -118,6 +118,7 @@ func (a *app) bucket(b admin.Bucket) {
 		day(b.Created), b.Consistency)
 	a.usage(b.Usage, b.UsageError)
 	a.quota(b.Quota)
+	a.printBucketLock(b)
 	if s := b.ReadThrough; s != nil {
 		a.printf("import   missing objects are read from %s/%s\n", s.Endpoint, s.Bucket)
 	}
@@ -337,12 +338,15 @@ type keyCreateCmd struct {
 	CreateBuckets bool   `help:"Let the key create buckets."`
 	Expires       span   `placeholder:"TIME" help:"How long it is valid: 90d, 12h (for ever)."`
 	ShowSecret    bool   `help:"Print the secret with --json too."`
+
+	EnableObjectLock bool `help:"Let the key enable object lock in a bucket."`
 }
 
 // Run creates an access key.
 func (c keyCreateCmd) Run(a *app) error {
 	var k admin.Key
-	in := admin.NewKey{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.seconds()}
+	in := admin.NewKey{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.seconds(),
+		EnableObjectLock: c.EnableObjectLock}
 	if err := a.ask("POST", "/v1/keys", in, &k); err != nil {
 		return err
 	}
@@ -365,6 +369,8 @@ type keyImportCmd struct {
 	Name          string `placeholder:"NAME" help:"Display name."`
 	CreateBuckets bool   `help:"Let the key create buckets."`
 	Expires       span   `placeholder:"TIME" help:"End the key after this time; default: keep its end."`
+
+	EnableObjectLock bool `help:"Let the key enable object lock in a bucket."`
 }
 
 // Run imports an access key.
@@ -375,7 +381,7 @@ func (c keyImportCmd) Run(a *app) error {
 	}
 	var k admin.Key
 	in := admin.NewKey{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
-		ValidSeconds: c.Expires.seconds()}
+		ValidSeconds: c.Expires.seconds(), EnableObjectLock: c.EnableObjectLock}
 	if err := a.ask("POST", "/v1/keys/import", in, &k); err != nil {
 		return err
 	}
@@ -440,6 +446,9 @@ func (c keyInfoCmd) Run(a *app) error {
 	return a.print(k, func() {
 		a.printf("key id          %s\nname            %s\ncreated         %s\nexpires         %s\n"+
 			"create buckets  %s\n", k.ID, k.Name, day(k.Created), end(k.Expires), yes(k.CreateBuckets))
+		if k.EnableObjectLock {
+			a.printf("object lock     may enable it\n")
+		}
 		if !k.FormerSecretUntil.IsZero() {
 			a.printf("former secret   until %s\n", day(k.FormerSecretUntil))
 		}

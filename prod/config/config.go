@@ -152,6 +152,8 @@ type Admin struct {
 	S3URL   string // of S3, for the console; empty: that of S3.Listen
 	TLSCert string
 	TLSKey  string
+	// ObjectLockDelay is how long a token waits to admit a machine or reduce copies under object lock.
+	ObjectLockDelay time.Duration
 }
 
 // TLS reports whether the admin API is served by TLS.
@@ -218,6 +220,7 @@ func Default() Config {
 		ACME:     Authority{Directory: "https://acme-v02.api.letsencrypt.org/directory", TenantNamesMax: 40},
 		Web:      Web{Domains: []string{"web.localhost"}},
 		Mail:     Mail{MessageMax: 50 << 20, KeepDeleted: 7 * 24 * time.Hour},
+		Admin:    Admin{ObjectLockDelay: 24 * time.Hour},
 		Metadata: Metadata{Fsync: true, SnapshotEvery: time.Hour, Snapshots: 3},
 		Reclaim:  Reclaim{RequestMax: 12 * time.Hour},
 		Log:      Log{Level: "info", Format: "text"},

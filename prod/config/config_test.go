@@ -73,6 +73,9 @@ func TestFaults(t *testing.T) {
 				"FILE:10: log.level: \"loud\": want one of debug, info, warn, error",
 				"FILE:11: log.format: \"xml\": want one of text, json",
 			}},
+		{name: "object lock delay", file: "[admin]\nobject_lock_delay = \"0s\"\n", want: []string{
+			"FILE:2: admin.object_lock_delay: 0s: want 1s to 8760h0m0s",
+		}},
 		{name: "reclaim", file: "[reclaim]\nrequest_max = \"1s\"\n", want: []string{
 			"FILE:2: reclaim.request_max: 1s: want 1m0s to 720h0m0s",
 		}},

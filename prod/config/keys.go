@@ -172,6 +172,9 @@ func (c *Config) keys() []key {
 			"Certificate chain in PEM."},
 		{"admin.tls_key", &c.Admin.TLSKey,
 			"Private key of the certificate, in PEM."},
+		{"admin.object_lock_delay", &c.Admin.ObjectLockDelay,
+			"While a bucket has object lock, how long a token waits before it can admit a\n" +
+				"machine or reduce copies. The socket never waits. Use one value on all nodes."},
 
 		{"metadata.fsync", &c.Metadata.Fsync,
 			"Wait for the disk before a commit counts. False may lose acknowledged\n" +

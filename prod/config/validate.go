@@ -206,6 +206,9 @@ func (l *loader) validateAdmin(a Admin) {
 		l.fault(l.where("admin.console_url"), "admin.console_url: %s is also admin.s3_url; the console "+
 			"needs a name or a port of its own, at which no objects are served", a.URL)
 	}
+	if d, longest := a.ObjectLockDelay, 365*24*time.Hour; d < time.Second || d > longest {
+		l.fault(l.where("admin.object_lock_delay"), "admin.object_lock_delay: %v: want 1s to %v", d, longest)
+	}
 	l.check("admin.listen", checkAddr(a.Listen, true))
 	l.checkPair("admin", a.TLSCert, a.TLSKey)
 	if a.Listen != "" && !a.TLS() && !IsLoopback(a.Listen) {

@@ -281,7 +281,8 @@ func (d *Daemon) name() string {
 // serve starts an HTTP server for each listener.
 func (d *Daemon) serve() {
 	h := d.node.Admin(admin.Config{Facts: d.facts, Ready: d.ready, Joined: d.opts.Joined,
-		Metrics: d.meter.Handler(), Audit: d.noted, Recent: d.recent, Console: d.console(), Mail: d.mail})
+		Metrics: d.meter.Handler(), Audit: d.noted, Recent: d.recent, Console: d.console(), Mail: d.mail,
+		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay})
 	d.gauges()
 	d.healthGauges()
 	limits := d.opts.Config.S3

@@ -98,7 +98,7 @@ func prepareDev(ctx context.Context, n *node.Node, c Credentials, capacity uint6
 	have, err := n.Buckets().Key(ctx, id)
 	if errors.Is(err, bucket.ErrNoSuchKey) || err == nil && have.Secret != c.Secret {
 		_, err = n.Buckets().PutKey(ctx, bucket.Key{ID: id, Secret: c.Secret, Name: "dev",
-			CreateBuckets: true})
+			CreateBuckets: true, EnableObjectLock: true})
 		if err == nil {
 			_, err = n.Buckets().Create(ctx, DevBucket, id)
 		}

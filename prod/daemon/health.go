@@ -37,6 +37,13 @@ func (d *Daemon) healthGauges() {
 		func(f health.Fill) int64 { return f.Free })
 	ofNode("node_days_left", "Days until it is full; 0: no forecast.",
 		func(f health.Fill) int64 { return int64(f.Days) })
+	d.meter.Func("admin_requests_delayed", "Admin requests that put locked data at risk, waiting or ready.",
+		func() float64 {
+			if all, err := d.node.Buckets().DelayedRequests(); err == nil {
+				return float64(len(all))
+			}
+			return math.NaN()
+		})
 	d.meter.Table("report", verifyColumns, d.verifications)
 }
 

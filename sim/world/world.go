@@ -255,12 +255,17 @@ func (w *World) Operate(ctx context.Context, m *Machine,
 	return w.On(ctx, m, func(ctx context.Context, n *node.Node) error { return f(ctx, n.Cluster()) })
 }
 
+// keyWithAllRights returns a new access key that may create buckets and enable object lock.
+func keyWithAllRights(name string) bucket.Key {
+	return bucket.Key{Name: name, CreateBuckets: true, EnableObjectLock: true}
+}
+
 // MakeBucket creates an access key and a bucket that belongs to it, through the first machine. It runs the
 // world meanwhile.
 func (w *World) MakeBucket(name string) (key bucket.Key, err error) {
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		return w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			if key, err = n.Buckets().CreateKey(ctx, "of the world", true); err != nil {
+			if key, err = n.Buckets().PutKey(ctx, keyWithAllRights("of the world")); err != nil {
 				return err
 			}
 			_, err = n.Buckets().Create(ctx, name, key.ID)

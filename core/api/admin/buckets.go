@@ -17,6 +17,7 @@ func bucketOf(b bucket.Bucket) Bucket {
 		Policy: json.RawMessage(b.Policy.Document()), Public: b.Policy.Public(), Block: b.Block,
 		Lifecycle: b.Lifecycle, Quota: Quota{b.Quota.Bytes, b.Quota.Objects}}
 	out.ReadThrough, out.Site = sourceOf(b.Source), siteOf(b.Site)
+	out.ObjectLock, out.MaxRetentionDays = b.ObjectLock != nil, b.MaxRetentionDays
 	if b.CopyTo != nil {
 		to := copyOf(b.CopyTo)
 		out.CopyTo = &to
@@ -194,7 +195,7 @@ func graphic(s, without string) bool {
 
 func (h *Handler) keyOf(k bucket.Key) Key {
 	out := Key{ID: string(k.ID), Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created,
-		Expires: k.Expires, QuotaBytes: k.QuotaBytes}
+		Expires: k.Expires, QuotaBytes: k.QuotaBytes, EnableObjectLock: k.EnableObjectLock}
 	if k.FormerUntil.After(h.Env.Wall()) {
 		out.FormerSecretUntil = k.FormerUntil
 	}
@@ -232,7 +233,7 @@ func (h *Handler) createKey(r request, in NewKey) (Key, error) {
 		return Key{}, err
 	}
 	k, err := h.Buckets.PutKey(r.ctx, bucket.Key{Name: in.Name, CreateBuckets: in.CreateBuckets,
-		Expires: expires})
+		Expires: expires, EnableObjectLock: in.EnableObjectLock})
 	if err != nil {
 		return Key{}, err
 	}
@@ -261,6 +262,7 @@ func (h *Handler) importKey(r request, in NewKey) (Key, error) {
 	}
 	k := old // an import that is repeated keeps the end, the former secret and the quota
 	k.ID, k.Secret, k.Name, k.CreateBuckets = bucket.KeyID(in.ID), in.Secret, in.Name, in.CreateBuckets
+	k.EnableObjectLock = in.EnableObjectLock
 	if !expires.IsZero() {
 		k.Expires = expires
 	} else if !k.Expires.IsZero() && !h.Env.Wall().Before(k.Expires) {

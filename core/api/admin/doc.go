@@ -11,6 +11,9 @@
 //	GET    /v1/buckets/{name}/copy     what is not at another store yet; PUT says which one, DELETE none
 //	PUT    /v1/buckets/{name}/read-through  names the source of an import; DELETE ends that
 //	PUT    /v1/buckets/{name}/site     makes it a web site
+//	PUT    /v1/buckets/{name}/max-retention  limits the retention of its versions
+//	GET    /v1/object-lock             the maximum retention and delayed requests; PUT sets the maximum
+//	DELETE /v1/object-lock/requests/{id}  cancels a delayed request
 //	GET    /v1/keys                    POST creates one; POST /v1/keys/import takes an existing one
 //	GET    /v1/keys/{id}               …/secret adds its secret; POST …/rotate replaces that; DELETE revokes
 //	GET    /v1/layout                  live and staged roles; GET …/history former versions
@@ -50,4 +53,7 @@
 //  4. A layout whose plan has warnings to confirm is refused until each is confirmed by its code: for
 //     programs as for people.
 //  5. A secret is only in answers to routes that need the scope keys or admin.
+//  6. While a bucket has object lock, [Handler.Guarded] delays operations that admit a machine, reduce copies
+//     or raise the cluster's maximum retention. They fail with the code waiting_period, which records the
+//     request for the status of all nodes. The same token can repeat it once after [Config.ObjectLockDelay].
 package admin

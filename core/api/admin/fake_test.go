@@ -85,6 +85,10 @@ type fakeBuckets struct {
 	err     error // of everything else
 }
 
+func (f *fakeBuckets) DelayedRequests() ([]bucket.DelayedRequest, error) { return nil, nil }
+
+func (f *fakeBuckets) ClusterMaxRetention() (int, error) { return bucket.DefaultMaxRetentionDays, nil }
+
 func (f *fakeBuckets) ByName(_ context.Context, name string) (bucket.Bucket, error) {
 	for _, b := range f.buckets {
 		if b.Name == name {

@@ -42,6 +42,7 @@ func New(c Config) *Handler {
 	h.healthRoutes()
 	h.consoleRoutes()
 	h.mailRoutes()
+	h.objectLockRoutes()
 	return h
 }
 

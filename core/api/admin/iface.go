@@ -69,6 +69,10 @@ type Cluster interface {
 	Remove(context.Context, rt.NodeID) error
 	// RemoveNow removes a member for good that stores data and may still run: a stolen one.
 	RemoveNow(context.Context, rt.NodeID) (membership.Removal, error)
+	// RetentionTime returns the reading of the compliance clock that a majority of the nodes has reached.
+	RetentionTime() time.Duration
+	// RetentionEnd returns the reading that the compliance clock cannot reach before a date.
+	RetentionEnd(time.Time) (time.Duration, error)
 }
 
 // Buckets has the operations on buckets and access keys; *bucket.Store implements it.
@@ -98,6 +102,18 @@ type Buckets interface {
 	SetSource(context.Context, bucket.Bucket, *bucket.Source) error
 	// SetSite configures a bucket as a web site; nil: it is none.
 	SetSite(context.Context, bucket.Bucket, *website.Site) error
+	// SetMaxRetention sets the maximum retention of a bucket, in days; 0 removes it.
+	SetMaxRetention(ctx context.Context, b bucket.Bucket, days int) error
+	// ClusterMaxRetention returns the maximum retention of all buckets, in days.
+	ClusterMaxRetention() (int, error)
+	// SetClusterMaxRetention replaces it.
+	SetClusterMaxRetention(ctx context.Context, days int) error
+	// DelayedRequests lists the requests that object lock delays, without expired ones.
+	DelayedRequests() ([]bucket.DelayedRequest, error)
+	// PutDelayedRequest stores one at all nodes.
+	PutDelayedRequest(context.Context, bucket.DelayedRequest) error
+	// DeleteDelayedRequest removes one.
+	DeleteDelayedRequest(ctx context.Context, id string) error
 	// SetKeyQuota replaces the quota of an access key, in bytes.
 	SetKeyQuota(context.Context, bucket.KeyID, int64) (bucket.Key, error)
 	// Change changes the grant of a key in a bucket.
@@ -217,6 +233,9 @@ type Config struct {
 	Console Console
 	// Mail reaches the buckets of mail. Nil: nothing does.
 	Mail MailGateway
+	// ObjectLockDelay is how long a token waits for a protected operation while a bucket has object lock.
+	// 0 stands for DefaultObjectLockDelay.
+	ObjectLockDelay time.Duration
 	// Metrics serves /metrics. Nil: 404.
 	Metrics http.Handler
 }

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"encoding/hex"
+	"fmt"
 	"net/http"
 
 	"granary/core/block"
@@ -111,9 +112,16 @@ func (h *Handler) markBlocksLost(r request, in MarkLost) (MarkedLost, error) {
 		e.Hint = "granary block lost lists the objects"
 		return out, e
 	}
+	op := operation{fmt.Sprintf("mark %d blocks as lost", len(list)), in.Blocks}
+	err = h.protect(r, op, func() error { return h.markLost(r, list, &out) })
+	return out, err
+}
+
+// markLost marks blocks lost, and adds the outcome for each to out.
+func (h *Handler) markLost(r request, list []block.Hash, out *MarkedLost) error {
 	why, err := h.Blocks.MarkLost(r.ctx, list)
 	if err != nil {
-		return out, &Error{Status: http.StatusServiceUnavailable, Code: "not_marked_lost",
+		return &Error{Status: http.StatusServiceUnavailable, Code: "not_marked_lost",
 			Message: err.Error(), Hint: "a node that does not answer, and a disk that is not in use, may " +
 				"have the last copy: bring them back, or mark the node lost (granary node accept-loss), or " +
 				"take the disk out of data.disks"}
@@ -126,7 +134,7 @@ func (h *Handler) markBlocksLost(r request, in MarkLost) (MarkedLost, error) {
 		h.Env.Warn("a block was marked lost", "block", b)
 		out.Marked = append(out.Marked, b.String())
 	}
-	return out, nil
+	return nil
 }
 
 // hashes parses the hashes of blocks.

@@ -74,7 +74,8 @@ func (h *Handler) removeNode(r request, _ none) (Done, error) {
 	if err != nil {
 		return Done{}, err
 	}
-	return Done{}, h.Cluster.Remove(r.ctx, n.ID)
+	return Done{}, h.protect(r, nodeOperation("remove node %s", n),
+		func() error { return h.Cluster.Remove(r.ctx, n.ID) })
 }
 
 func (h *Handler) removeNow(r request, _ none) (Removal, error) {
@@ -83,7 +84,11 @@ func (h *Handler) removeNow(r request, _ none) (Removal, error) {
 	if err != nil {
 		return Removal{}, err
 	}
-	removal, err := h.Cluster.RemoveNow(r.ctx, n.ID)
+	var removal membership.Removal
+	err = h.protect(r, nodeOperation("remove node %s with its copies", n), func() (err error) {
+		removal, err = h.Cluster.RemoveNow(r.ctx, n.ID)
+		return err
+	})
 	if err != nil {
 		return Removal{}, err
 	}
@@ -115,14 +120,19 @@ func (h *Handler) acceptLoss(r request, in AcceptLoss) (Done, error) {
 		e.Hint = "one node of three that is gone needs no such word: granary layout remove, then layout apply"
 		return Done{}, e
 	}
-	return Done{}, h.Cluster.AcceptLoss(r.ctx, n.ID)
+	return Done{}, h.protect(r, nodeOperation("accept the loss of node %s", n),
+		func() error { return h.Cluster.AcceptLoss(r.ctx, n.ID) })
 }
 
 func (h *Handler) invite(r request, _ none) (JoinToken, error) {
 	if h.Facts(r.ctx).Dev {
 		return JoinToken{}, errDev()
 	}
-	t, err := h.Cluster.NewToken(r.ctx)
+	var t membership.Token
+	err := h.protect(r, operation{text: "invite a machine"}, func() (err error) {
+		t, err = h.Cluster.NewToken(r.ctx)
+		return err
+	})
 	if err != nil {
 		return JoinToken{}, err
 	}

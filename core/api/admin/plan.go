@@ -140,7 +140,7 @@ func (h *Handler) apply(r request, in Apply) (Applied, error) {
 	if err := in.permit(report); err != nil {
 		return Applied{}, err
 	}
-	return Applied{Version: report.Number}, h.Cluster.Adopt(r.ctx, report.Next)
+	return Applied{Version: report.Number}, h.adoptProtected(r, c, report.Next)
 }
 
 func refusedFor(r *plan.Report, codes ...plan.Code) bool {

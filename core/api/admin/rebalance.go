@@ -52,7 +52,7 @@ func (h *Handler) rebalance(r request, in Rebalance) (Rebalanced, error) {
 	if err := in.permit(report); err != nil {
 		return Rebalanced{}, err
 	}
-	return done, h.Cluster.Adopt(r.ctx, next)
+	return done, h.adoptProtected(r, c, next)
 }
 
 // notNext refuses a version whose number is not the requested one.

@@ -28,6 +28,7 @@ func (h *Handler) status(r request, _ none) (Status, error) {
 		Nodes: h.nodes(f, c), Warnings: append(warnings(f, c), h.disksOfOthers(c)...),
 	}
 	s.Warnings = append(s.Warnings, SharedNames(s.Nodes)...)
+	s.Warnings = append(s.Warnings, h.delayWarnings()...)
 	var err error
 	if s.Survival, err = h.survival(f, c); err != nil {
 		return s, err

@@ -272,6 +272,10 @@ type Bucket struct {
 	// Block is the public access block.
 	Block *policy.PublicAccessBlock `json:"public_access_block,omitempty"`
 	Quota
+	// ObjectLock is set if the bucket has object lock.
+	ObjectLock bool `json:"object_lock,omitempty"`
+	// MaxRetentionDays is the bucket's own maximum retention; absent if only the cluster's applies.
+	MaxRetentionDays int `json:"max_retention_days,omitempty"`
 	// CopyTo is where it is copied to.
 	CopyTo *CopyTo `json:"copy_to,omitempty"`
 	// ReadThrough is the source of an import, from which missing objects are read.
@@ -344,6 +348,8 @@ type Key struct {
 	Buckets           []string  `json:"buckets,omitempty"` // those in which it has a grant
 	// QuotaBytes bounds all buckets that it owns together; 0: nothing does.
 	QuotaBytes int64 `json:"quota_bytes,omitempty"`
+	// EnableObjectLock is the right to enable object lock in a bucket.
+	EnableObjectLock bool `json:"enable_object_lock,omitempty"`
 }
 
 // Rotation asks for a new secret of an access key.
@@ -359,6 +365,8 @@ type NewKey struct {
 	Name          string `json:"name,omitempty"`
 	CreateBuckets bool   `json:"create_buckets,omitempty"`
 	ValidSeconds  int64  `json:"valid_seconds,omitempty"` // 0: for ever
+	// EnableObjectLock is the right to enable object lock in a bucket.
+	EnableObjectLock bool `json:"enable_object_lock,omitempty"`
 }
 
 // Params are the parameters of a layout.

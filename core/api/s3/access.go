@@ -103,9 +103,11 @@ func (c *call) enterBucket() error {
 
 // mayEnter checks access to the bucket of the request.
 func (c *call) mayEnter(b *bucket.Bucket, tags *judgedTags) (err error) {
-	// The keys of a DeleteObjects, and the tags of a PutObjectTagging, are in the body. Only a policy can
-	// distinguish them.
-	if c.opID != opDeleteObjects && c.opID != opPutObjectTagging || b.Policy == nil {
+	// The keys of a DeleteObjects, the tags of a PutObjectTagging and the date of a PutObjectRetention are in
+	// the body. Only a policy can distinguish them.
+	inBody := c.opID == opDeleteObjects || c.opID == opPutObjectTagging ||
+		c.opID == opPutObjectRetention && b.ObjectLock != nil && !c.anonymous()
+	if !inBody || b.Policy == nil {
 		action := actionOn(c.op.action, versionIn(b, c.params.get("versionId")))
 		err = c.judge(b, action, c.key, c.fields, tags)
 	}

@@ -116,6 +116,11 @@ func (c *call) createBucket() error {
 	if value != "" && !lock && !strings.EqualFold(value, "false") {
 		return invalidArgument("x-amz-bucket-object-lock-enabled", printable(value), "Give true or false.")
 	}
+	if lock {
+		if err := c.requireLockRight(); err != nil {
+			return err
+		}
+	}
 	made, err := c.h.buckets.Create(c.ctx, c.bucketName, c.signer.ID)
 	if err == nil && lock {
 		err = c.lockNew(made)

@@ -141,6 +141,7 @@ var kinds = []struct {
 	{object.ErrNoSuchKey, "NoSuchKey", false},
 	{object.ErrDeleteMarker, "MethodNotAllowed", false},
 	{object.ErrNoSuchVersion, "NoSuchVersion", false},
+	{bucket.ErrRetentionTooLong, "InvalidRetentionPeriod", true},
 	{object.ErrLocked, "AccessDenied", true},
 	{object.ErrBadVersion, "InvalidArgument", true},
 	{object.ErrPrecondition, "PreconditionFailed", false},

@@ -172,6 +172,9 @@ func (s *fakeStore) SetVersioning(_ context.Context, b bucket.Bucket, v bucket.V
 	return nil
 }
 
+// CheckRetention accepts every date; the maximum is tested with real nodes.
+func (s *fakeStore) CheckRetention(*bucket.Bucket, time.Time) error { return nil }
+
 func (s *fakeStore) SetObjectLock(_ context.Context, b bucket.Bucket, l bucket.ObjectLock) error {
 	defer s.lock()()
 	b.ObjectLock = &l

@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"io"
+	"time"
 
 	"granary/core/api/signer"
 	"granary/core/bucket"
@@ -115,6 +116,8 @@ type Buckets interface {
 	SetVersioning(ctx context.Context, b bucket.Bucket, v bucket.Versioning) error
 	// SetObjectLock enables the object lock of a bucket, and replaces its default retention.
 	SetObjectLock(ctx context.Context, b bucket.Bucket, l bucket.ObjectLock) error
+	// CheckRetention denies a retention that ends later than the bucket's or the cluster's maximum allows.
+	CheckRetention(b *bucket.Bucket, until time.Time) error
 	// SetPolicy replaces a bucket's policy; nil removes it.
 	SetPolicy(ctx context.Context, b bucket.Bucket, p *policy.Policy) error
 	// SetBlock replaces a bucket's public access block; nil removes it.

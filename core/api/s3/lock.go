@@ -2,6 +2,7 @@ package s3
 
 import (
 	"errors"
+	"maps"
 	"net/http"
 	"strings"
 	"time"
@@ -54,6 +55,9 @@ func (c *call) takeLock(l object.Lock) error {
 			return err
 		}
 		if err := c.require("s3:PutObjectRetention"); err != nil {
+			return err
+		}
+		if err := c.h.buckets.CheckRetention(&c.bucket, l.Date()); err != nil {
 			return err
 		}
 	}
@@ -150,6 +154,11 @@ func (c *call) putObjectLock() error {
 	if err != nil {
 		return err
 	}
+	if c.bucket.ObjectLock == nil {
+		if err := c.requireLockRight(); err != nil {
+			return err
+		}
+	}
 	err = c.h.buckets.SetObjectLock(c.ctx, c.bucket, l)
 	if errors.Is(err, bucket.ErrVersionsNeeded) {
 		return refuseCause("InvalidBucketState",
@@ -159,6 +168,18 @@ func (c *call) putObjectLock() error {
 		return err
 	}
 	return c.empty(http.StatusOK)
+}
+
+// requireLockRight checks that the signer may enable object lock. It looks the key up again, because the
+// client chooses when its request body ends.
+func (c *call) requireLockRight() error {
+	k, _, err := c.h.buckets.Secrets(c.ctx, c.signer.ID)
+	gone := errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyEnded)
+	if gone || err == nil && !k.EnableObjectLock {
+		return refuse("AccessDenied",
+			"This key may not enable object lock. Use a key that was created with --enable-object-lock.")
+	}
+	return err
 }
 
 // parseObjectLock parses the document of a PutObjectLockConfiguration.
@@ -262,11 +283,28 @@ func (c *call) putRetention() error {
 			return err
 		}
 	}
+	if err := c.allowRetention(l); err != nil {
+		return err
+	}
 	err = c.h.objects.SetRetention(c.ctx, c.bucket.ID, c.key, c.version, l, c.bypasses(c.key, c.version))
 	if err != nil {
 		return err
 	}
 	return c.empty(http.StatusOK)
+}
+
+// allowRetention authorizes a PutObjectRetention, as if the date in its body were in the header that policies
+// read, and checks the date against the maximum retention.
+func (c *call) allowRetention(l object.Lock) error {
+	fields := maps.Clone(c.fields)
+	if delete(fields, headerLockUntil); l.Mode != bucket.NoRetention {
+		fields.Set(headerLockUntil, l.Date().Format(lockTime))
+	}
+	err := c.judge(&c.bucket, c.op.action, c.key, fields, c.tags(&c.bucket, c.key, c.version))
+	if err != nil || l.Mode == bucket.NoRetention {
+		return err
+	}
+	return c.h.buckets.CheckRetention(&c.bucket, l.Date())
 }
 
 // getLegalHold answers GetObjectLegalHold.

@@ -123,7 +123,7 @@ var headerRules = []rule{
 		"AccessControlListNotSupported", "access is by grants on buckets and by policies"},
 	{"x-amz-object-ownership", opsOf(opCreateBucket), fixed, []string{"BucketOwnerEnforced"}, "", ""},
 	{"x-amz-bucket-object-lock-enabled", opsOf(opCreateBucket), used, nil, "",
-		"true enables object lock, and versioning"},
+		"true enables object lock, and versioning; the key needs the right to enable object lock"},
 	{"x-amz-bucket-namespace", opsOf(opCreateBucket), fixed, []string{"global"}, "", ""},
 	{"x-amz-storage-class", opsKeep, fixed, []string{object.Standard, "REDUCED_REDUNDANCY", "STANDARD_IA",
 		"ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"}, "InvalidStorageClass",

@@ -110,7 +110,8 @@ type world struct {
 func newWorld(t testing.TB) *world {
 	w := &world{t: t, env: newTestEnv()}
 	w.store = newFakeStore(func() time.Time { return w.env.wall })
-	w.store.keys[adminKey] = bucket.Key{ID: adminKey, Secret: "admin-secret", CreateBuckets: true}
+	w.store.keys[adminKey] = bucket.Key{ID: adminKey, Secret: "admin-secret", CreateBuckets: true,
+		EnableObjectLock: true}
 	w.store.keys[guestKey] = bucket.Key{ID: guestKey, Secret: "guest-secret"}
 	w.h = New(Config{Env: w.env, Objects: w.store, Buckets: fakeBuckets{w.store}, Region: region,
 		SigV2: auth.SigV2Links, Domain: []string{"s3.example.org"}, Ready: func() error { return w.ready }})

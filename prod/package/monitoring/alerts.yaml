@@ -34,6 +34,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions have fewer copies than wanted: see granary status."
+      - alert: GranaryLockedDataAtRisk
+        expr: max(granary_admin_requests_delayed) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A token has asked to admit a machine or reduce copies: see granary object-lock status."
       - alert: GranaryObjectsUnreadable
         expr: max(granary_verify_unreadable_objects) > 0
         labels: {severity: critical}

@@ -1,0 +1,176 @@
+package admin
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/bucket"
+	"granary/core/layout"
+	"granary/core/membership"
+	"granary/core/quorum"
+)
+
+const (
+	// DefaultObjectLockDelay is the waiting period if Config.ObjectLockDelay is zero.
+	DefaultObjectLockDelay = 24 * time.Hour
+	// usablePeriods is the number of waiting periods for which a request can be repeated once it is ready.
+	usablePeriods = 7
+	// delayedMax bounds the delayed requests of a cluster, and with them the warnings of a status.
+	delayedMax = 32
+	// shortIDLen is the number of characters of a request's id that operators see.
+	shortIDLen = 12
+)
+
+// localHint is the remedy for a request that cannot be carried out over the network.
+const localHint = "run the command on a node's own machine, without --admin"
+
+// operation identifies a protected operation.
+type operation struct {
+	// text completes the phrase "a request to" in warnings.
+	text string
+	// arguments holds what text leaves out. A waiting period covers only equal text and arguments.
+	arguments any
+}
+
+func (h *Handler) lockDelay() time.Duration { return cmp.Or(h.ObjectLockDelay, DefaultObjectLockDelay) }
+
+// protect runs an operation that admits a machine, reduces copies or weakens object lock. While any bucket
+// has object lock, the first such request of a token only starts a waiting period, after which the same token
+// can repeat it once. Requests over the local socket never wait.
+//
+// The wait is used up after run has succeeded, so that a failure does not cost another period. If that step
+// fails, protect fails too, and the caller must not reveal the result of run.
+func (h *Handler) protect(r request, op operation, run func() error) error {
+	token := bearerOf(r.http)
+	if token.Name == "" {
+		return run()
+	}
+	locked, err := h.anyBucketLocked(r)
+	if err != nil {
+		return err
+	}
+	if !locked {
+		return run()
+	}
+	if _, isSession := h.sessions.find(secretOf(r.http), false); isSession { // it ends before the wait does
+		return &Error{Status: http.StatusConflict, Code: "not_local", Hint: localHint,
+			Message: "a bucket has object lock, so a console session cannot " + op.text}
+	}
+	identity := fmt.Appendf(nil, "%q %d %q %v", token.Name, token.Created.UnixMilli(), op.text, op.arguments)
+	delayed, err := h.findOrDelay(r, bucket.DelayedRequest{ID: fmt.Sprintf("%x", sha256.Sum256(identity)),
+		Token: token.Name, Operation: op.text})
+	if err != nil {
+		return err
+	}
+	if d := h.describeDelayed(delayed); !d.Ready {
+		return &Error{Status: http.StatusConflict, Code: "waiting_period",
+			Message: fmt.Sprintf("a bucket has object lock, so the request %s to %s must wait until %s", d.ID,
+				op.text, d.NotBefore.Format(time.RFC3339)),
+			Hint: "repeat it then with the same token, or " + localHint}
+	}
+	if err := run(); err != nil {
+		return err
+	}
+	h.Env.Warn("a delayed admin request was carried out", "token", token.Name, "operation", op.text)
+	if err := h.Buckets.DeleteDelayedRequest(r.ctx, delayed.ID); err != nil {
+		return fmt.Errorf("%w: the waiting period could not be closed: %w", quorum.ErrUnknown, err)
+	}
+	return nil
+}
+
+// anyBucketLocked reports whether a bucket has object lock. It fails on a node that is cut off.
+func (h *Handler) anyBucketLocked(r request) (bool, error) {
+	if h.Cluster.Status().Layout != nil { // before the first layout there is no quorum to ask
+		if err := h.Buckets.Fresh(r.ctx); err != nil {
+			return false, err
+		}
+	}
+	all, err := h.Buckets.All()
+	return slices.ContainsFunc(all, func(b bucket.Bucket) bool { return b.ObjectLock != nil }), err
+}
+
+// findOrDelay returns the stored request with the ID of d. If there is none, it starts d's waiting period.
+func (h *Handler) findOrDelay(r request, d bucket.DelayedRequest) (bucket.DelayedRequest, error) {
+	all, err := h.Buckets.DelayedRequests()
+	if err != nil {
+		return d, err
+	}
+	if i := slices.IndexFunc(all, func(o bucket.DelayedRequest) bool { return o.ID == d.ID }); i >= 0 {
+		return all[i], nil
+	}
+	if len(all) >= delayedMax {
+		return d, &Error{Status: http.StatusTooManyRequests, Code: "too_many_requests",
+			Message: fmt.Sprintf("%d requests are already waiting", len(all)),
+			Hint:    "cancel some (see granary object-lock status), or " + localHint}
+	}
+	ready := h.Env.Wall().Add(h.lockDelay())
+	d.Ready, d.Expires = ready.UnixMilli(), ready.Add(usablePeriods*h.lockDelay()).UnixMilli()
+	if d.Reading, err = h.Cluster.RetentionEnd(ready); err != nil {
+		return d, fmt.Errorf("%w: start of the waiting period: %w", quorum.ErrUnavailable, err)
+	}
+	h.Env.Warn("an admin request must wait because of object lock", "token", d.Token, "operation",
+		d.Operation, "until", ready)
+	return d, h.Buckets.PutDelayedRequest(r.ctx, d)
+}
+
+func (h *Handler) describeDelayed(d bucket.DelayedRequest) DelayedRequest {
+	return DelayedRequest{ID: fmt.Sprintf("%.*s", shortIDLen, d.ID), Token: d.Token, Operation: d.Operation,
+		NotBefore: time.UnixMilli(d.Ready).UTC(), Expires: time.UnixMilli(d.Expires).UTC(),
+		Ready: h.Env.Wall().UnixMilli() >= d.Ready && h.Cluster.RetentionTime() >= d.Reading}
+}
+
+// delayWarnings returns a warning for each delayed request.
+func (h *Handler) delayWarnings() (warnings []string) {
+	all, err := h.Buckets.DelayedRequests()
+	if err != nil {
+		return []string{"the admin requests that wait because of object lock cannot be read: " + err.Error()}
+	}
+	for _, stored := range all {
+		d := h.describeDelayed(stored)
+		warnings = append(warnings, fmt.Sprintf("token %s has asked to %s, which puts locked data at risk, "+
+			"and may do so from %s: if this is unexpected, run granary object-lock cancel %s and delete the "+
+			"token", d.Token, d.Operation, d.NotBefore.Format(time.RFC3339), d.ID))
+	}
+	return warnings
+}
+
+// nodeOperation returns a protected operation on a member. The text has a %s for its name.
+func nodeOperation(text string, n membership.NodeStatus) operation {
+	return operation{text: fmt.Sprintf(text, nameOf(n)), arguments: n.ID.String()}
+}
+
+// adoptProtected applies a layout. It waits like other protected operations, unless keepsCopies holds.
+func (h *Handler) adoptProtected(r request, c membership.Status, next *layout.Version) error {
+	adopt := func() error { return h.Cluster.Adopt(r.ctx, next) }
+	if c.Layout == nil || keepsCopies(c.Layout, next) {
+		return adopt()
+	}
+	var names, roles []string
+	for _, role := range next.Roles {
+		roles = append(roles, fmt.Sprintf("%s %q %d", role.Node.String(), role.Zone, role.Capacity))
+		if role.Stores() {
+			names = append(names, cmp.Or(nameIn(c, role.Node), role.Node.Short()))
+		}
+	}
+	text := fmt.Sprintf("apply layout version %d with replicas=%d on %d storage nodes (%.200s)", next.Number,
+		next.Params.Replicas, len(names), strings.Join(names, ", "))
+	return h.protect(r, operation{text, []any{roles, paramsOf(next.Params)}}, adopt)
+}
+
+// keepsCopies reports whether the next layout has the same storage nodes in the same zones, the same rules
+// for spreading copies, and no fewer replicas. Zones are only labels, so changing one can put all copies of
+// a partition into one place.
+func keepsCopies(live, next *layout.Version) bool {
+	storage := func(v *layout.Version) []layout.Role {
+		return slices.DeleteFunc(slices.Clone(v.Roles), func(r layout.Role) bool { return !r.Stores() })
+	}
+	samePlace := func(a, b layout.Role) bool { return a.Node == b.Node && a.Zone == b.Zone }
+	return next.Params.Replicas >= live.Params.Replicas && next.Params.MinZones == live.Params.MinZones &&
+		next.Params.MinRegions == live.Params.MinRegions &&
+		slices.EqualFunc(storage(live), storage(next), samePlace)
+}

@@ -1,0 +1,85 @@
+package cli
+
+import (
+	"net/url"
+	"time"
+
+	"granary/core/api/admin"
+)
+
+type objectLockCmd struct {
+	Status lockStatusCmd   `cmd:"" help:"Show the maximum retention and the delayed admin requests."`
+	Limit  maxRetentionCmd `cmd:"" help:"Set the maximum retention of the cluster or of a bucket."`
+	Cancel lockCancelCmd   `cmd:"" help:"Cancel a delayed admin request."`
+}
+
+type lockStatusCmd struct{}
+
+// Run shows the cluster-wide state of object lock.
+func (lockStatusCmd) Run(a *app) error {
+	var s admin.ObjectLockStatus
+	if err := a.ask("GET", "/v1/object-lock", nil, &s); err != nil {
+		return err
+	}
+	return a.print(s, func() {
+		a.printf("maximum retention  %s\nwaiting period     %v\n\n", plural(s.MaxRetentionDays, "day"),
+			time.Duration(s.DelaySeconds)*time.Second)
+		t := a.table("REQUEST", "TOKEN", "NOT BEFORE", "EXPIRES", "READY", "OPERATION")
+		for _, r := range s.Requests {
+			t.row(r.ID, r.Token, day(r.NotBefore), day(r.Expires), yes(r.Ready), r.Operation)
+		}
+		t.end("no admin requests are waiting")
+	})
+}
+
+type maxRetentionCmd struct {
+	Days   int    `arg:"" help:"The longest new retention, in days; 0 restores the default."`
+	Bucket string `placeholder:"NAME" help:"Set the maximum of this bucket instead of the cluster's."`
+}
+
+// Run sets the maximum retention of the cluster or of a bucket.
+func (c maxRetentionCmd) Run(a *app) error {
+	in := admin.MaxRetention{Days: &c.Days}
+	if c.Bucket != "" {
+		var b admin.Bucket
+		if err := a.ask("PUT", bucketPath(c.Bucket)+"/max-retention", in, &b); err != nil {
+			return err
+		}
+		return a.print(b, func() { a.printf("bucket %s: %s\n", b.Name, maxRetentionText(b)) })
+	}
+	var s admin.ObjectLockStatus
+	if err := a.ask("PUT", "/v1/object-lock", in, &s); err != nil {
+		return err
+	}
+	return a.print(s, func() {
+		a.printf("the maximum retention of the cluster is %s\n", plural(s.MaxRetentionDays, "day"))
+	})
+}
+
+func maxRetentionText(b admin.Bucket) string {
+	if b.MaxRetentionDays == 0 {
+		return "the maximum retention of the cluster applies"
+	}
+	return "the maximum retention is " + plural(b.MaxRetentionDays, "day") + ", or the cluster's if lower"
+}
+
+// printBucketLock prints the line about object lock in the description of a bucket.
+func (a *app) printBucketLock(b admin.Bucket) {
+	if b.ObjectLock || b.MaxRetentionDays > 0 {
+		a.printf("lock     %s; %s\n", yes(b.ObjectLock), maxRetentionText(b))
+	}
+}
+
+type lockCancelCmd struct {
+	ID string `arg:"" help:"The request, as granary object-lock status lists it."`
+}
+
+// Run cancels a delayed admin request.
+func (c lockCancelCmd) Run(a *app) error {
+	if err := a.ask("DELETE", "/v1/object-lock/requests/"+url.PathEscape(c.ID), nil, nil); err != nil {
+		return err
+	}
+	return a.print(admin.Done{}, func() {
+		a.printf("cancelled request %s; its token can ask again until you delete it\n", c.ID)
+	})
+}

@@ -1,0 +1,256 @@
+package world
+
+import (
+	"context"
+	"fmt"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/bucket"
+	"granary/core/node"
+)
+
+// lockDelay is the waiting period in the tests of this file.
+const lockDelay = 20 * time.Second
+
+// tokenHolder sends requests to the admin API over the network, with a token of the scope admin.
+type tokenHolder struct {
+	*client
+	secret string
+}
+
+func (c *client) newTokenHolder(name string) tokenHolder {
+	t := answerOf[admin.Token](c, "POST", "/v1/tokens", `{"name":"`+name+`","scope":"admin"}`)
+	c.w.mustRun(c.t, time.Second)
+	return tokenHolder{c, t.Secret}
+}
+
+// request checks that the response has a status and contains a text.
+func (h tokenHolder) request(status int, text, method, path, body string) {
+	h.t.Helper()
+	rec, r := httptest.NewRecorder(), httptest.NewRequest(method, path, strings.NewReader(body))
+	r.Header.Set("Authorization", "Bearer "+h.secret)
+	config := admin.Config{Facts: func(context.Context) admin.Facts { return admin.Facts{Uptime: time.Hour} }}
+	config.ObjectLockDelay = lockDelay
+	h.ok(h.w.Do(time.Minute, func(ctx context.Context) error {
+		return h.w.On(ctx, h.w.Machines[h.at], func(ctx context.Context, n *node.Node) error {
+			n.Admin(config).Guarded().ServeHTTP(rec, r.WithContext(ctx))
+			return nil
+		})
+	}))
+	if rec.Code != status || !strings.Contains(rec.Body.String(), text) {
+		h.t.Errorf("%s %s %s: %d %.300s; want %d with %q", method, path, body, rec.Code, rec.Body, status,
+			text)
+	}
+}
+
+func (h tokenHolder) mustWait(method, path, body string) {
+	h.t.Helper()
+	h.request(409, `"waiting_period"`, method, path, body)
+}
+
+var cancelCommand = regexp.MustCompile(`granary object-lock cancel (\w+)`)
+
+// warnedRequests returns the ids of the delayed requests that the status of the last node warns about.
+func (c *client) warnedRequests() (ids []string) {
+	c.w.mustRun(c.t, time.Second)
+	for _, text := range answerOf[admin.Status](c.from(2), "GET", "/v1/status", "").Warnings {
+		if m := cancelCommand.FindStringSubmatch(text); m != nil {
+			ids = append(ids, m[1])
+		}
+	}
+	return ids
+}
+
+// withLockedBucket returns a world whose bucket "photos" has object lock.
+func withLockedBucket(t *testing.T) (*World, *client) {
+	w, c := withBucket(t, threeSites(1))
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	c.ok(w.SetObjectLock("photos"))
+	w.mustRun(t, 10*time.Second) // until the nodes have compared their clocks
+	return w, c
+}
+
+// A token can invite one machine per waiting period, which no other token and no wall clock can shorten.
+func TestInvitationWaitsWithObjectLock(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
+	thief, other := c.newTokenHolder("thief"), c.newTokenHolder("other")
+	thief.request(200, "granary-join-", "POST", "/v1/nodes", "")
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	c.ok(w.SetObjectLock("photos"))
+	w.mustRun(t, 10*time.Second)
+
+	answerOf[admin.JoinToken](c, "POST", "/v1/nodes", "") // the local socket does not wait
+	thief.mustWait("POST", "/v1/nodes", "")
+	ids := c.warnedRequests()
+	if len(ids) != 1 {
+		t.Fatalf("status warns about the requests %v, want one", ids)
+	}
+	w.mustRun(t, lockDelay)
+	answerOf[admin.Done](c.from(1), "DELETE", "/v1/object-lock/requests/"+ids[0], "")
+	if ids := c.warnedRequests(); len(ids) != 0 {
+		t.Errorf("after the cancellation, status warns about %v", ids)
+	}
+	thief.mustWait("POST", "/v1/nodes", "")
+	w.mustRun(t, lockDelay/2)
+	thief.mustWait("POST", "/v1/nodes", "")
+	w.mustRun(t, lockDelay/2+time.Second)
+	other.mustWait("POST", "/v1/nodes", "")
+	tokenHolder{c.from(1), thief.secret}.request(200, "granary-join-", "POST", "/v1/nodes", "")
+	w.mustRun(t, time.Second)
+	thief.mustWait("POST", "/v1/nodes", "")
+
+	for _, m := range w.Machines {
+		m.Env.SetWallOffset(2 * lockDelay)
+	}
+	thief.mustWait("POST", "/v1/nodes", "")
+	w.mustRun(t, 7*lockDelay)
+	if ids := c.warnedRequests(); len(ids) != 0 {
+		t.Errorf("status warns about the expired requests %v", ids)
+	}
+	thief.mustWait("POST", "/v1/nodes", "")
+}
+
+// Every operation that can reduce copies waits, and a wait for one layout does not cover another.
+func TestReducingCopiesWaitsWithObjectLock(t *testing.T) {
+	w, c := withLockedBucket(t)
+	thief, victim := c.newTokenHolder("thief"), w.Machines[1].Name
+	thief.request(200, "", "POST", "/v1/layout/params", `{"replicas":2}`)
+	thief.mustWait("POST", "/v1/layout/apply", `{"yes":true}`)
+	thief.mustWait("DELETE", "/v1/nodes/"+victim, "")
+	thief.mustWait("POST", "/v1/nodes/"+victim+"/accept-loss", `{"yes":true}`)
+	thief.mustWait("POST", "/v1/blocks/mark-lost", `{"yes":true,"blocks":["`+strings.Repeat("ab", 32)+`"]}`)
+	thief.mustWait("POST", "/v1/nodes/"+victim+"/remove-now", "")
+	thief.request(200, "", "PUT", "/v1/object-lock", `{"max_retention_days":30}`)
+	thief.mustWait("PUT", "/v1/object-lock", `{"max_retention_days":31}`)
+	if ids := c.warnedRequests(); len(ids) != 6 {
+		t.Fatalf("status warns about the requests %v, want 6", ids)
+	}
+	w.mustRun(t, lockDelay)
+	thief.mustWait("POST", "/v1/nodes/"+w.Machines[2].Name+"/remove-now", "")
+	thief.request(200, "", "POST", "/v1/layout/params", `{"replicas":1}`)
+	thief.mustWait("POST", "/v1/layout/apply", `{"yes":true}`)
+	thief.request(200, "", "POST", "/v1/layout/params", `{"replicas":2}`)
+	thief.request(200, "", "POST", "/v1/layout/apply", `{"yes":true}`)
+}
+
+// Changing a capacity does not wait. Changing a zone does, since it can put all copies into one place.
+func TestResizingDoesNotWaitWithObjectLock(t *testing.T) {
+	w, c := withLockedBucket(t)
+	h, m := c.newTokenHolder("operator"), w.Machines[1]
+	h.request(200, "", "POST", "/v1/layout/assign", `{"node":"`+m.Name+`","zone":"elsewhere"}`)
+	h.mustWait("POST", "/v1/layout/apply", `{"yes":true}`)
+	h.request(200, "", "POST", "/v1/layout/assign",
+		`{"node":"`+m.Name+`","zone":"`+m.Zone+`","capacity_bytes":2000000000000}`)
+	h.request(200, "", "POST", "/v1/layout/apply", `{"yes":true}`)
+}
+
+// A token cannot end the protection by deleting the bucket, even if its locked version is not current.
+func TestLockedBucketCannotBeDeletedByToken(t *testing.T) {
+	_, c := withLockedBucket(t)
+	c.expectCode("legal hold", "", c.do("PUT", "/photos/k", nil, "X-Amz-Object-Lock-Legal-Hold", "ON"))
+	c.expect(204, "DELETE", "/photos/k", nil)
+	c.newTokenHolder("thief").request(409, "bucket_not_empty", "DELETE", "/v1/buckets/photos", "")
+}
+
+func lockConfiguration(days int) string {
+	return fmt.Sprintf("<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>"+
+		"<DefaultRetention><Mode>COMPLIANCE</Mode><Days>%d</Days></DefaultRetention></Rule>"+
+		"</ObjectLockConfiguration>", days)
+}
+
+// expectCode checks the S3 error code of a response; an empty code stands for success.
+func (c *client) expectCode(what, code string, a *answer) {
+	c.t.Helper()
+	if elementText(a, "Code") != code {
+		c.t.Errorf("%s: status %d, want the code %q: %s", what, a.Code, code, a.Body)
+	}
+}
+
+// Enabling object lock needs a right of the key. Changing the default retention afterwards does not.
+func TestEnablingObjectLockNeedsRight(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
+	withKey := func(request string) *client {
+		k := answerOf[admin.Key](c, "POST", "/v1/keys", request)
+		answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/allow", `{"key":"`+k.ID+`","owner":true}`)
+		return &client{t: t, w: w, key: bucket.Key{ID: bucket.KeyID(k.ID), Secret: k.Secret}}
+	}
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	plain := withKey(`{"create_buckets":true}`)
+	configure := func(c *client) *answer {
+		return c.sendWithMD5("PUT", "/photos?object-lock", lockConfiguration(1))
+	}
+	c.expectCode("creation", "AccessDenied",
+		plain.do("PUT", "/vault", nil, "X-Amz-Bucket-Object-Lock-Enabled", "true"))
+	plain.expect(404, "HEAD", "/vault", nil)
+	c.expectCode("enabling", "AccessDenied", configure(plain))
+	c.expectCode("enabling with the right", "", configure(withKey(`{"enable_object_lock":true}`)))
+	c.expectCode("changing the default", "", configure(plain))
+}
+
+// expectRetention tries to retain a version for some days, by every request that can name a date.
+func (c *client) expectRetention(days int, code string) {
+	c.t.Helper()
+	until := c.w.Env.Wall().AddDate(0, 0, days).Add(-time.Minute).UTC().Format(time.RFC3339)
+	lock := []string{"X-Amz-Object-Lock-Mode", "COMPLIANCE", "X-Amz-Object-Lock-Retain-Until-Date", until}
+	what := fmt.Sprint(" for ", days, " days")
+	c.expect(200, "PUT", "/photos/k", nil)
+	c.expectCode("PutObjectRetention"+what, code, c.sendWithMD5("PUT", "/photos/k?retention",
+		"<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>"+until+"</RetainUntilDate></Retention>"))
+	c.expectCode("PutObject"+what, code, c.do("PUT", "/photos/k", nil, lock...))
+	c.expectCode("CreateMultipartUpload"+what, code, c.do("POST", "/photos/k?uploads", nil, lock...))
+	c.expectCode("CopyObject"+what, code,
+		c.do("PUT", "/photos/copy", nil, append(lock, "X-Amz-Copy-Source", "photos/k")...))
+}
+
+// The lower of the cluster's and the bucket's maximum applies, at every node, also to default retentions.
+func TestMaximumRetention(t *testing.T) {
+	w, c := withLockedBucket(t)
+	const denied = "InvalidRetentionPeriod"
+	setMax := func(path string, days, status int) {
+		t.Helper()
+		body := fmt.Sprintf(`{"max_retention_days":%d}`, days)
+		if code, text := operator(t, w, 1, "PUT", path, body, nil); code != status {
+			t.Errorf("PUT %s %s: %d %s, want %d", path, body, code, text, status)
+		}
+		w.mustRun(t, time.Second)
+	}
+	const cluster, photos = "/v1/object-lock", "/v1/buckets/photos/max-retention"
+	c.expectRetention(36_525, "")
+	c.expectRetention(36_526, denied)
+	c.expectRetention(7000*365, denied)
+	setMax(cluster, 90, 200)
+	setMax(photos, 365, 200)
+	c.expectRetention(90, "")
+	c.expectRetention(91, denied)
+	setMax(photos, 30, 200)
+	c.expectRetention(31, denied)
+	c.expectCode("long default", denied, c.sendWithMD5("PUT", "/photos?object-lock", lockConfiguration(31)))
+	c.expectCode("default", "", c.sendWithMD5("PUT", "/photos?object-lock", lockConfiguration(30)))
+	w.mustRun(t, time.Second)
+	setMax(photos, 29, 409)
+	setMax(cluster, 29, 409)
+	setMax(cluster, -1, 400)
+	setMax(photos, 0, 200)
+	c.expectRetention(90, "")
+}
+
+func TestRemainingRetentionDaysCondition(t *testing.T) {
+	_, c := withLockedBucket(t)
+	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/policy", `{"policy":{"Version":"2012-10-17",
+		"Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:PutObjectRetention",
+		"Resource":"arn:aws:s3:::photos/*",
+		"Condition":{"NumericGreaterThan":{"s3:object-lock-remaining-retention-days":"10"}}}]}}`)
+	c.expectRetention(10, "")
+	c.expectRetention(11, "AccessDenied")
+
+	// With a policy, only the body decides. That must not let in a key without any permission.
+	k := answerOf[admin.Key](c, "POST", "/v1/keys", `{}`)
+	stranger := &client{t: t, w: c.w, key: bucket.Key{ID: bucket.KeyID(k.ID), Secret: k.Secret}}
+	c.expectCode("stranger", "AccessDenied",
+		stranger.sendWithMD5("PUT", "/photos/k?retention", "<Retention/>"))
+}
