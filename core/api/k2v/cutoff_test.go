@@ -1,0 +1,51 @@
+package k2v
+
+import (
+	"context"
+	"crypto/sha256"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/auth"
+	"granary/core/bucket"
+	"granary/core/quorum"
+)
+
+// cutOffBuckets ends every running request, as a node does that has lost its lease.
+type cutOffBuckets struct {
+	nothing
+	cancel context.CancelFunc // of the request; net/http calls it when the read deadline expires
+}
+
+func (b cutOffBuckets) Run(_ context.Context, u bucket.Use, _ func(context.Context) error) error {
+	u.Cut()
+	b.cancel()
+	return quorum.ErrUnavailable
+}
+
+// TestCutOffNodeAnswers: a request that the node ends gets 503, and its connection is not reused.
+func TestCutOffNodeAnswers(t *testing.T) {
+	w, rec := newSigned(), httptest.NewRecorder()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	r := httptest.NewRequestWithContext(ctx, "PUT", "/b/pk?sort_key=a", strings.NewReader("v"))
+	signer := auth.Signer{Key: "GK", Secret: "secret", Region: "r", Service: Service, PathTwice: true}
+	if _, err := signer.Sign(&auth.Request{Method: r.Method, Path: r.URL.Path, Query: r.URL.RawQuery,
+		Host: r.Host, Header: r.Header, ContentLength: r.ContentLength}, time.Unix(1e9, 0),
+		auth.PayloadHash(auth.Hashed, sha256.Sum256([]byte("v")))); err != nil {
+		t.Fatal(err)
+	}
+	w.env.Go("request", func() {
+		New(Config{Env: wallEnv{w.env}, Items: nothing{t}, Buckets: cutOffBuckets{nothing{t}, cancel},
+			Region: "r"}).ServeHTTP(rec, r)
+	})
+	if err := w.s.Run(time.Minute); err != nil {
+		t.Fatal(err)
+	}
+	if rec.Code != http.StatusServiceUnavailable || rec.Header().Get("Connection") != "close" {
+		t.Errorf("%d %v %s", rec.Code, rec.Header(), rec.Body)
+	}
+}
