@@ -126,7 +126,8 @@ func (s *Store) changeName(ctx context.Context, name string,
 			continue
 		}
 		if err == nil || refused && !errors.Is(err, quorum.ErrUnavailable) {
-			err = cmp.Or(err, s.publish(ctx, name, decided))
+			unpublished := s.publish(ctx, name, decided)
+			err = cmp.Or(err, quorum.Incomplete(fmt.Sprintf("bucket %q", name), unpublished))
 		}
 		return decided, err
 	}

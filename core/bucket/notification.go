@@ -9,6 +9,7 @@ import (
 
 	"granary/core/crdt"
 	"granary/core/outbound"
+	"granary/core/quorum"
 )
 
 // Events of which a webhook is told, by the names that S3 gives them.
@@ -108,7 +109,8 @@ func (s *Store) SetNotification(ctx context.Context, b Bucket,
 		Notification: crdt.LWW[*Notification]{Stamp: stamp, Value: n}}); err != nil {
 		return nil, err
 	}
-	return n, s.setNotifier(ctx, b, n != nil)
+	err = s.setNotifier(ctx, b, n != nil)
+	return n, quorum.Incomplete(fmt.Sprintf("notification of bucket %q", b.Name), err)
 }
 
 // setNotifier has changes kept for the notifier, or not. Then it looks at the bucket's row again, so that the

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/hlc"
+	"granary/core/quorum"
 )
 
 // RetentionMode says how strictly a version is retained. A greater one is stricter.
@@ -75,7 +76,11 @@ func (s *Store) SetObjectLock(ctx context.Context, b Bucket, l ObjectLock) error
 			return err
 		}
 	}
-	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
+	err := s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
 		delta.ObjectLock.Stamp, delta.ObjectLock.Value = stamp, &l
 	})
+	if b.ObjectLock == nil { // the bucket can no longer suspend its versions
+		return quorum.Incomplete(fmt.Sprintf("object lock of bucket %q", b.Name), err)
+	}
+	return err
 }

@@ -6,6 +6,7 @@ import (
 
 	"granary/core/crdt"
 	"granary/core/hlc"
+	"granary/core/quorum"
 	"granary/core/table"
 )
 
@@ -65,8 +66,9 @@ func (s *Store) publishWriteRules(ctx context.Context, b Bucket, n nameRecord) e
 		return err
 	}
 	rows := []table.Row{lock, setting}
-	if err := s.tables.WriteToAll(ctx, fmt.Sprintf("settings of bucket %q", b.Name), rows); err != nil {
-		return err
+	subject := fmt.Sprintf("settings of bucket %q", b.Name)
+	if err = s.tables.WriteToAll(ctx, subject, rows); err == nil {
+		err = s.tables.Apply(ctx, table.GlobalPK(), rows)
 	}
-	return s.tables.Apply(ctx, table.GlobalPK(), rows)
+	return quorum.Incomplete(subject, err)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"granary/core/crdt"
+	"granary/core/quorum"
 	"granary/core/table"
 )
 
@@ -90,7 +91,7 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 		err = s.replicate(ctx, []mergePart{{PK: row.PK, Rows: []table.Row{stored}}}, w.Key.String())
 	}
 	if err != nil {
-		return nil, err
+		return nil, quorum.Incomplete(w.Key.String(), err)
 	}
 	return writtenIn(item.State, c.Request).Seen, nil
 }

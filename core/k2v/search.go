@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"granary/core/bucket"
+	"granary/core/quorum"
 	"granary/core/table"
 )
 
@@ -168,7 +169,7 @@ func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []S
 		}
 		if err != nil {
 			if wrote {
-				err = partialError("deletions of a batch", err)
+				err = quorum.Incomplete("deletions of a batch", err)
 			}
 			return deleted, err
 		}

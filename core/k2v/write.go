@@ -130,15 +130,9 @@ func (s *Store) dispatch(ctx context.Context, b *batch, index []int, earlier boo
 		return s.send(ctx, groups[i], earlier)
 	})
 	if err != nil && len(groups) > 1 {
-		err = partialError("batch of items", err)
+		err = quorum.Incomplete("batch of items", err)
 	}
 	return err
-}
-
-// partialError is the error of a batch of which other parts may have been written.
-func partialError(subject string, err error) error {
-	return &quorum.Error{Op: "write", Subject: subject, Unknown: true,
-		Causes: []quorum.Cause{{Node: "a part of it", Err: err}}}
 }
 
 // parallelMax is how many parts of a batch are sent in parallel.

@@ -74,6 +74,15 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
+// Incomplete returns the error of an operation with several steps, of which one failed with err after an
+// earlier one may have taken effect. It is ErrUnknown whatever err is, and wraps err. It returns nil for nil.
+func Incomplete(subject string, err error) error {
+	if err == nil || errors.Is(err, ErrUnknown) {
+		return err
+	}
+	return &Error{Op: "write", Subject: subject, Unknown: true, Causes: []Cause{{Node: "one step", Err: err}}}
+}
+
 // Prevented reports whether so many replicas failed for a reason that the others are no quorum.
 func Prevented(err, reason error) bool {
 	var e *Error

@@ -7,6 +7,7 @@ import (
 
 	"granary/core/bucket"
 	"granary/core/fair"
+	"granary/core/quorum"
 )
 
 // listBuckets answers ListBuckets: the buckets in which the signer has a grant.
@@ -140,7 +141,7 @@ func (c *call) lockNew(b bucket.Bucket) error {
 		err = c.h.buckets.SetObjectLock(c.ctx, b, bucket.ObjectLock{})
 	}
 	if err != nil {
-		err = errors.Join(err, c.h.buckets.Delete(c.ctx, b))
+		err = errors.Join(err, quorum.Incomplete("bucket "+b.Name, c.h.buckets.Delete(c.ctx, b)))
 	}
 	return err
 }
