@@ -50,21 +50,30 @@ const (
 // replica is silent; one if Judge refuses.
 // Source: DESIGN.md, "Conditional writes".
 func (t *Tables) WriteIf(ctx context.Context, c Conditional) (Head, error) {
+	head, _, err := t.writeIf(ctx, c, false)
+	return head, err
+}
+
+// writeIf implements WriteIf and WriteLasting.
+func (t *Tables) writeIf(ctx context.Context, c Conditional, lasting bool) (_ Head, unanimous bool, _ error) {
 	type result struct {
-		head Head
-		err  error
+		head      Head
+		unanimous bool
+		err       error
 	}
 	c, revoke := c.revocable(t.env)
 	defer revoke()
 	r, sent, err := outlive(ctx, t, func(ctx context.Context) (r result) {
 		d := decider{Tables: t, row: c.Row, subject: c.Subject}
-		r.head, r.err = (&contest{decider: d, Conditional: c}).run(ctx)
+		write := &contest{decider: d, Conditional: c, lasting: lasting}
+		r.head, r.err = write.run(ctx)
+		r.unanimous = write.unanimous
 		return r
 	})
 	if err != nil {
-		return r.head, ownError("write", c.Subject, err, sent)
+		return r.head, false, ownError("write", c.Subject, err, sent)
 	}
-	return r.head, r.err
+	return r.head, r.unanimous, r.err
 }
 
 // contest is a conditional write under way.
@@ -77,6 +86,8 @@ type contest struct {
 	slow bool
 	// refused is a replica's refusal of mine.
 	refused error
+	// lasting is as in replica.Proposal. unanimous says that all replicas accepted mine in one round.
+	lasting, unanimous bool
 }
 
 // errUndecided means that the write goes on.
@@ -159,7 +170,7 @@ func (c *contest) propose(b Ballot, f *Fetched) error {
 	}
 	head := now.Next(f.purged, b.Stamp, c.ID)
 	rows, err := c.Make(head)
-	c.mine, c.slow = &replica.Proposal{Ballot: b, Head: head, Rows: rows}, false
+	c.mine, c.slow = &replica.Proposal{Ballot: b, Head: head, Rows: rows, Lasting: c.lasting}, false
 	return err
 }
 
@@ -184,6 +195,7 @@ func (c *contest) fast(ctx context.Context, now *Fetched) (Head, error) {
 		}
 		seen, err := c.offer(ctx, view, b)
 		if err == nil {
+			c.unanimous = !c.slow
 			return c.mine.Head, nil
 		}
 		if seen == nil {
@@ -291,11 +303,14 @@ func (c *contest) attempt(ctx context.Context) (Head, error) {
 		return c.mine.Head, err
 	}
 	if err := c.Judge(f); err != nil {
+		if c.mine != nil { // the state changed without a new head, or the judgement depends on the time
+			return Head{}, c.withdraw(ctx, view, b, f, err)
+		}
 		c.close(view, b, f).Detach(0)
 		return Head{}, err
 	}
 	if c.refused != nil {
-		return Head{}, c.withdraw(ctx, view, b, f)
+		return Head{}, c.withdraw(ctx, view, b, f, c.refused)
 	}
 	if used {
 		return Head{}, errUndecided
@@ -320,15 +335,22 @@ func (c *contest) attempt(ctx context.Context) (Head, error) {
 	return c.mine.Head, nil
 }
 
-// withdraw makes sure that mine, which a replica refused, is never decided: a write quorum closes ballot b,
-// which is higher.
-func (c *contest) withdraw(ctx context.Context, view migration.View, b Ballot, f *Fetched) error {
+// withdraw makes sure that mine is never decided, and then returns the refusal. A write quorum must close
+// ballot b before any of its replicas has promised a higher one, under which another node may finish mine.
+//
+// Errors: refusal; errPassed if that is not certain.
+func (c *contest) withdraw(ctx context.Context, view migration.View, b Ballot, f *Fetched,
+	refusal error) error {
 	round := c.close(view, b, f)
 	defer round.Detach(0)
-	if c.gather(ctx, view, round, func(quorum.Reply[*fetchResponse]) {}) != nil {
+	highest := b
+	err := c.gather(ctx, view, round, func(reply quorum.Reply[*fetchResponse]) {
+		highest = highest.Higher(reply.Value.Promised)
+	})
+	if err != nil || highest != b {
 		return errPassed
 	}
-	return c.refused
+	return refusal
 }
 
 // fate finds out from the present state what became of mine. done says that it was decided. Afterwards mine
@@ -344,14 +366,15 @@ func (c *contest) fate(now replica.State) (done bool, err error) {
 	switch {
 	case now.Admits(mine): // only this write can still decide it
 		return false, nil
-	case happened:
+	case happened, now.Confirms(c.mine):
 		return true, nil
 	case known:
 		c.mine = nil // another state took its place
 		return false, nil
-	case !c.slow && !c.raised:
+	case !c.slow && !c.raised && !c.lasting:
 		// Not all replicas accepted mine. So only a node that finished it can have had it decided. A
-		// replica of this quorum would have promised the ballot of that node.
+		// replica of this quorum would have promised the ballot of that node. A lasting proposal is
+		// different: it can still be finished after a plain write.
 		c.mine = nil
 		return false, nil
 	}

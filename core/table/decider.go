@@ -131,6 +131,9 @@ func (d *decider) current(ctx context.Context, view migration.View, b Ballot) (f
 		used, err = d.finish(ctx, view, b, f, replies)
 	}
 	if err == nil {
+		err = d.storeLasting(ctx, view, f, replies)
+	}
+	if err == nil {
 		err = d.hold(ctx, view, b, f)
 	}
 	if err != nil {

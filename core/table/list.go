@@ -40,6 +40,9 @@ type ListRequest struct {
 	From Resume
 	// Max bounds the number of items, rows and prefixes together. 0 and larger values mean ListMax.
 	Max int
+	// Observe, if not nil, is called for each joined row that the listing examines, shown or not. The row is
+	// projected and encoded.
+	Observe func(sort, row []byte)
 }
 
 // ListItem is a row, or the prefix of a group of rows.
@@ -133,7 +136,7 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 
 func newListing(s replica.ListSchema, q ListRequest, all bool) *listing {
 	l := &listing{schema: s, lo: q.Prefix, hi: kv.PrefixEnd(q.Prefix), base: len(q.Prefix),
-		delim: q.Delimiter, all: all, max: q.Max, dead: pageDeadMax}
+		delim: q.Delimiter, all: all, max: q.Max, dead: pageDeadMax, observe: q.Observe}
 	if q.End != nil && (l.hi == nil || string(q.End) < string(l.hi)) {
 		l.hi = q.End
 	}

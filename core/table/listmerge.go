@@ -42,6 +42,8 @@ type listing struct {
 	delim  []byte
 	all    bool
 	max    int
+	// observe is as in ListRequest.
+	observe func(sort, row []byte)
 
 	dead   int // limit of the next ask
 	rounds int
@@ -274,6 +276,9 @@ func (l *listing) joinAt(k []byte, heads []cursor) (row []byte, live bool, err e
 	if (differ || have < len(heads)) && len(l.diverged) < divergedMax && !l.schema.Settled(row, purged) &&
 		!l.schema.Blank(row) {
 		l.diverged = append(l.diverged, k)
+	}
+	if l.observe != nil {
+		l.observe(k, row)
 	}
 	return row, live, err
 }

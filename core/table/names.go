@@ -26,6 +26,8 @@ type (
 	Ballot = replica.Ballot
 	// Chain is the place of a conditional write behind a plain one.
 	Chain = replica.Chain
+	// Position identifies a conditional write.
+	Position = replica.Position
 	// RowQuery names a row that may be written under conditions, and the read of it.
 	RowQuery = replica.RowQuery
 	// Query is a named read of a row with what belongs to it.

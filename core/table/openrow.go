@@ -47,6 +47,9 @@ func (f *Fetched) open(row RowQuery, dead Head) (decided *replica.Proposal, sure
 	sure = true
 	for _, reply := range f.replies {
 		p := reply.Value.Accepted
+		if p != nil && p.Head != dead && now.Overtook(p) { // its other rows may be in no table yet
+			return nil, false, nil
+		}
 		if p == nil || p.Head == dead || now.Over(p) {
 			continue
 		}

@@ -39,6 +39,9 @@ type Proposal struct {
 	// Fast says that it was accepted without a promise before: only all replicas together have decided it.
 	// Source: Fast Paxos (Lamport, 2006), with all replicas as the fast quorum.
 	Fast bool `cbor:"4,keyasint,omitempty"`
+	// Lasting says that the rows before the voted one stay valid after a plain write has replaced it.
+	// Source: ../DESIGN.md, "Lasting proposals".
+	Lasting bool `cbor:"5,keyasint,omitempty"`
 }
 
 // Size is the approximate size of the rows, in bytes.
@@ -136,6 +139,8 @@ type State struct {
 	Head    Head
 	Gone    bool   // a tombstone, no row, or a table without votes: a new state may follow the purge mark
 	Decided Ballot // see Def.Decided
+	// Lasted is as in Def.Lasted.
+	Lasted Position
 }
 
 // Next returns the head of a conditional write that replaces the state, as [Head.Next] does.
@@ -165,7 +170,7 @@ func (s State) Admits(next Head) bool {
 // Over reports whether a proposal is no longer open. It was decided and is in the row, or was replaced since,
 // or it can never be decided.
 func (s State) Over(p *Proposal) bool {
-	return p.Head.Replaced().Compare(s.Head) < 0 || p.Ballot.Compare(s.Decided) <= 0
+	return s.passed(p) || p.Ballot.Compare(s.Decided) <= 0
 }
 
 // Conditional implements Schema.
@@ -187,8 +192,12 @@ func (t *Table[T]) stateOf(v T) State {
 	if !t.Voted() {
 		return State{Head: t.def.Last(v), Gone: true, Decided: t.def.Decided(v)}
 	}
-	return State{Head: t.def.Head(v), Gone: t.def.Tombstone != nil && t.def.Tombstone(v),
+	s := State{Head: t.def.Head(v), Gone: t.def.Tombstone != nil && t.def.Tombstone(v),
 		Decided: t.def.Decided(v)}
+	if t.def.Lasted != nil {
+		s.Lasted = t.def.Lasted(v)
+	}
+	return s
 }
 
 // Decide implements Schema.
@@ -209,7 +218,7 @@ func (t *Table[T]) check(tx *Tx, at Address, in []byte) error {
 	if err != nil {
 		return err
 	}
-	if tx.room != nil && t.def.Data != nil && t.def.Data(incoming) {
+	if tx.room != nil && t.def.Data != nil && t.def.Data(incoming) && !tx.stores(t, at.Sort, in) {
 		if err := tx.room(); err != nil {
 			return err
 		}
@@ -234,6 +243,11 @@ func (t *Table[T]) closeAcceptor(tx *Tx, key []byte, joined T) error {
 		return err
 	}
 	now, was := t.stateOf(joined), a.Accepted
+	if was != nil && now.Confirms(was) {
+		if err := tx.mergeLasting(was); err != nil {
+			return err
+		}
+	}
 	if a.Accepted != nil && now.Over(a.Accepted) {
 		a.Accepted = nil
 	}
@@ -341,6 +355,7 @@ func (d *decision) run(p *Promise) (err error) {
 		return err
 	}
 	if d.Phase == Learn {
+		p.Promised = d.mine.Promised.Higher(d.now.Decided)
 		p.OK, err = d.learn()
 		return err
 	}
@@ -398,7 +413,7 @@ func (d *decision) may(p *Promise) bool {
 func (d *decision) accept() error {
 	p := *d.Proposal
 	p.Ballot, p.Fast = d.Ballot, d.Phase == FastAccept
-	if p.Head.Replaced().Compare(d.now.Head) < 0 {
+	if d.now.passed(&p) {
 		return nil
 	}
 	if p.Rows == nil && d.mine.Accepted != nil && d.mine.Accepted.Head == p.Head {
@@ -449,5 +464,5 @@ func (d *decision) learn() (ok bool, err error) {
 	if err := d.read(); err != nil {
 		return false, err
 	}
-	return d.now.Head == head, nil
+	return d.now.Head == head || d.now.Confirms(d.Proposal), nil
 }

@@ -162,7 +162,8 @@ func (t *Table[T]) after(key []byte) []byte {
 // CheckRecord checks a record of this package that is not a row. known is false for records of other
 // packages.
 func CheckRecord(key, value []byte) (known bool, err error) {
-	for _, check := range []func(_, _ []byte) (bool, error){checkGCState, checkTombstone, checkAcceptor} {
+	checks := []func(_, _ []byte) (bool, error){checkGCState, checkTombstone, checkAcceptor, checkFlag}
+	for _, check := range checks {
 		if known, err = check(key, value); known {
 			return known, err
 		}

@@ -180,7 +180,7 @@ func (t *Table[T]) apply(tx *Tx, at Address, in []byte) (quorum.Answer, error) {
 			return quorum.Answer{}, err
 		}
 	}
-	if tx.room != nil && t.def.Data != nil && t.def.Data(incoming) {
+	if tx.room != nil && t.def.Data != nil && t.def.Data(incoming) && !tx.stores(t, at.Sort, in) {
 		if err := tx.room(); err != nil {
 			return quorum.Answer{}, err
 		}

@@ -61,6 +61,9 @@ type Def[T any] struct {
 	// than it. Decide raises it. nil: the table has no conditional writes.
 	Decided func(T) Ballot
 	Decide  func(T, Ballot) T
+	// Lasted returns the position of the newest lasting proposal that was decided. Join must keep it, as it
+	// keeps Decided, when a plain write replaces the state. nil: the table has no lasting proposals.
+	Lasted func(T) Position
 	// Last returns the head of the last conditional write, in a table that has those and no votes. There a
 	// plain write replaces no head: both stand side by side.
 	Last func(T) Head
