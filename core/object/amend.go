@@ -3,102 +3,125 @@ package object
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"granary/core/bucket"
+	"granary/core/quorum"
 	"granary/core/table"
 )
 
 // amend changes what is said of an object, or of one of its versions if name is not empty. The version, its
 // content and its time stay. It is a conditional write: change sees the version that it changes, and nothing
-// comes in between. The error of change refuses the amend.
+// comes in between. An object from before versioning is changed as the null version if the bucket has
+// versions now, or with asVersion.
 //
-// Errors: ErrNoSuchKey, ErrNoSuchVersion, ErrBadKey, ErrBadVersion, *DeleteMarker, ErrConflict,
-// *quorum.Error, that of change.
-// Cost: as table.WriteIf; for an object with versions three more rounds.
-func (s *Store) amend(ctx context.Context, b bucket.BucketID, k Key, name string,
-	change func(*version) error) error {
-	now, f, err := s.find(ctx, b, k, name, objectArgs{})
-	if err != nil {
+// Errors: ErrNoSuchKey, ErrNoSuchVersion, ErrBadKey, ErrBadVersion, *DeleteMarker, ErrLocked, ErrConflict,
+// *quorum.Error.
+// Cost: 2 rounds for an object without versions, 3 for a version.
+func (s *Store) amend(ctx context.Context, b bucket.BucketID, k Key, name string, asVersion bool,
+	change func(*version)) error {
+	if err := CheckKey(k); err != nil {
 		return err
 	}
-	f.Close()
-	if now.Kept == bucket.Unversioned {
-		err := s.amendObject(ctx, b, k, change)
-		if errors.Is(err, errPassed) {
-			return s.amend(ctx, b, k, name, change)
+	if name != "" {
+		return s.editVersion(ctx, s.newEdit(ctx, b, k, name), change)
+	}
+	// The nearest replica suggests the current version, so that the first round need not wait for a quorum.
+	guess, f, err := s.state(table.WithConsistency(ctx, table.Eventual), b, k, "", objectArgs{})
+	if err == nil {
+		f.Close()
+	}
+	for {
+		e := s.newEdit(ctx, b, k, guess.rowName())
+		e.onlyCurrent = true
+		switch {
+		case !guess.exists():
+			err = errPassed
+		case asVersion || guess.Kept != bucket.Unversioned || versioningOf(ctx) != bucket.Unversioned:
+			err = s.editVersion(ctx, e, change)
+		default:
+			err = s.amendObject(ctx, e, change)
 		}
-		return err
-	}
-	v, content, err := s.changeVersion(ctx, b, k, now.name(), func(v *version) error {
-		if !v.exists() {
-			return fmt.Errorf("version of object %s: %w", quote(k), ErrNoSuchVersion)
+		if err == nil || errors.Is(err, quorum.ErrUnavailable) {
+			return err
 		}
-		return change(v)
-	})
-	if err != nil {
-		return err
+		now, failed := e.reading.Get(ctx)
+		switch {
+		case failed != nil:
+			return failed
+		case !now.exists():
+			return now.missing(k, "")
+		case now.rowName() == e.name && !errors.Is(err, errPassed) && e.result.State != removed:
+			return err
+		}
+		guess = now
 	}
-	return s.follow(ctx, b, k, v, content)
 }
 
 // amendObject is amend for an object that is no version, or errPassed.
-func (s *Store) amendObject(ctx context.Context, b bucket.BucketID, k Key,
-	change func(*version) error) error {
-	_, _, err := s.rewrite(ctx, b, k, "", func(v *version) error {
-		switch {
-		case v.Kept != bucket.Unversioned:
+func (s *Store) amendObject(ctx context.Context, e *versionEdit, change func(*version)) error {
+	if _, err := e.reading.Get(ctx); err != nil {
+		return err
+	}
+	_, err := s.rewrite(ctx, e.bucket, e.key, "", func(v *version) error {
+		if v.Kept != bucket.Unversioned || !v.exists() {
 			return errPassed
-		case !v.exists():
-			return fmt.Errorf("object %s: %w", quote(k), ErrNoSuchKey)
 		}
-		return change(v)
-	})
+		change(v)
+		return nil
+	}, func(snapshot) error { return nil })
 	return err
 }
 
 // rewrite changes the row of an object, or that of a version if name is not empty, unless change returns an
-// error. It returns the version as it is then, and the rows of its content that travel with it.
+// error. prepare runs before each proposal, with the state that it replaces. rewrite returns the new state,
+// or the one that change refused.
 //
-// Errors: ErrBadVersion, ErrConflict, *quorum.Error, that of change.
+// Errors: ErrBadVersion, ErrConflict, *quorum.Error, those of change and prepare.
 // Cost: as table.WriteIf.
 func (s *Store) rewrite(ctx context.Context, b bucket.BucketID, k Key, name string,
-	change func(*version) error) (next version, content []table.Row, err error) {
+	change func(*version) error, prepare func(snapshot) error) (snapshot, error) {
 	row, err := rowOf(b, k, name, objectArgs{Data: true})
 	if err != nil {
-		return next, nil, err
+		return snapshot{}, err
 	}
 	of, subject := s.rows.objects, "object "+quote(k)
 	if name != "" {
 		of, subject = s.rows.versions, "version of object "+quote(k)
 	}
-	head, err := s.tables.WriteIf(ctx, table.Conditional{Subject: subject, Row: row, ID: s.newID(),
+	var found, next, proposed snapshot
+	var refused error
+	_, err = s.tables.WriteIf(ctx, table.Conditional{Subject: subject, Row: row, ID: s.newID(),
 		Judge: func(f *table.Fetched) error {
 			now, _, err := table.Joined(f, of, row.Sort)
+			if found = (snapshot{version: now.Winner}); err == nil {
+				found.content, err = s.contentIn(f, found.version)
+			}
 			if err != nil {
 				return err
 			}
-			changed := now.Winner
-			if err := change(&changed); err != nil {
-				next = now.Winner
-				return err
+			next = found
+			if refused = change(&next.version); !next.exists() {
+				next.content = nil
 			}
-			if next, content = changed, nil; next.exists() {
-				content, err = s.contentIn(f, next)
-			}
-			return err
+			return refused
 		},
 		Make: func(h table.Head) ([]table.Row, error) {
-			amended := next
-			amended.Amended = h
-			row, err := of.Row(row.Sort, objectRow{Winner: amended})
-			return append(slices.Clone(content), row), err
+			if err := prepare(found); err != nil {
+				return nil, err
+			}
+			proposed = next
+			proposed.Amended = h
+			row, err := of.Row(row.Sort, objectRow{Winner: proposed.version})
+			return append(slices.Clone(proposed.content), row), err
 		}})
-	if err == nil {
-		next.Amended = head
+	switch {
+	case err == nil:
+		return proposed, nil
+	case !errors.Is(err, quorum.ErrUnavailable) && errors.Is(err, refused): // else the write may still run
+		return found, err
 	}
-	return next, content, err
+	return snapshot{}, err
 }
 
 // contentIn returns the rows of a version's content that came with its row.
@@ -144,8 +167,5 @@ func WithTagging(headers []Header, tags string) []Header {
 //
 // Errors and cost: as amend.
 func (s *Store) SetTags(ctx context.Context, b bucket.BucketID, k Key, name, tags string) error {
-	return s.amend(ctx, b, k, name, func(v *version) error {
-		v.Headers = WithTagging(v.Headers, tags)
-		return nil
-	})
+	return s.amend(ctx, b, k, name, false, func(v *version) { v.Headers = WithTagging(v.Headers, tags) })
 }

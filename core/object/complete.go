@@ -64,11 +64,17 @@ func (s *Store) Complete(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 		return s.doneRow(k, id, up, stamped)
 	})
 	var r *table.Refusal
-	if errors.As(err, &r) && (r.Code == refusedCompleted || r.Code == refusedOverwritten) {
-		s.env.Sometimes("two completions of one upload met", true)
-		return s.outrun(ctx, b, k, id, vid)
+	if !errors.As(err, &r) {
+		return info, err
 	}
-	return info, refusal(err)
+	if err = refusal(err); r.Code == refusedCompleted || r.Code == refusedOverwritten {
+		s.env.Sometimes("two completions of one upload met", true)
+		info, err = s.outrun(ctx, b, k, id, vid)
+	}
+	if _, conditional := ConditionOf(ctx); !conditional { // other replicas may have stored the object
+		err = quorum.Incomplete("object "+quote(k), err)
+	}
+	return info, err
 }
 
 func (s *Store) doneRow(k Key, id UploadID, up uploadRow, v version) ([]table.Row, error) {

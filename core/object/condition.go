@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"granary/core/bucket"
+	"granary/core/quorum"
 	"granary/core/table"
 )
 
@@ -104,8 +105,7 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	}
 	v.Request = c.Request
 	var made []table.Row
-	head, err := s.tables.WriteIf(ctx, table.Conditional{Subject: "object " + quote(k), Row: row, ID: v.ID,
-		Began: v.Began,
+	write := table.Conditional{Subject: "object " + quote(k), Row: row, ID: v.ID, Began: v.Began,
 		Judge: func(f *table.Fetched) error {
 			now, _, err := table.Joined(f, s.rows.objects, row.Sort)
 			if err != nil {
@@ -123,25 +123,36 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 		Make: func(h table.Head) (_ []table.Row, err error) {
 			made, err = rows(v.at(h))
 			return made, err
-		}})
+		}}
+	var head table.Head
+	durable := false
+	if v.Kept == bucket.Unversioned {
+		head, err = s.tables.WriteIf(ctx, write)
+	} else {
+		head, durable, err = s.tables.WriteLasting(ctx, write)
+	}
 	var before doneBefore
 	if errors.As(err, &before) {
 		s.env.Sometimes("a conditional write was repeated", true)
-		v = before.version
+		if v = before.version; v.Amended != (table.Head{}) { // its row was stored before it was changed
+			return v, nil
+		}
 		made, err = s.rowsOf(k, v)
 	} else {
 		v = v.at(head)
 	}
-	if err != nil || v.Kept == bucket.Unversioned {
+	// Only a reader that misses a version with an id looks for an open write. One that finds an older null
+	// version, or the open upload, does not.
+	if err != nil || v.Kept == bucket.Unversioned || durable && v.Kept == bucket.Versioned && !v.Multipart {
 		return v, err
 	}
-	// A plain write may replace the state before all replicas have learned it. The version must stay.
-	return v, s.save(ctx, b, "version of object "+quote(k), made[:len(made)-1]...)
+	err = s.save(ctx, b, "version of object "+quote(k), made[:len(made)-1]...)
+	return v, quorum.Incomplete("object "+quote(k), err)
 }
 
 // at returns the version with its place in the order.
 func (v version) at(h table.Head) version {
 	v.Stamp, v.Chain, v.Amended, v.Copied = h.Stamp, h.Chain, table.Head{}, 0
-	v.Guarded, v.Bypass = false, false
+	v.Guarded, v.Bypass, v.Pending = false, false, false
 	return v
 }

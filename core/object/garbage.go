@@ -72,6 +72,9 @@ func (r *Rows) supersede(tx *table.Tx, at table.Address, old *objectRow, in, joi
 	if err := r.leave(tx, at.Sort, in.Winner, joined.Winner); err != nil {
 		return err
 	}
+	if tx.Origin() != table.Coordinator { // a new write outdates nothing
+		r.flagObject(tx, at.Sort)
+	}
 	if in.Winner.Kept != bucket.Unversioned || in.Winner.head() != joined.Winner.head() {
 		return nil // its version's row says it; or it lost, and will be stamped again
 	}

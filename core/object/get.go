@@ -82,7 +82,7 @@ func (s *Store) fetchVersion(r *table.Reader, raw []byte) ([]table.Row, error) {
 		var now objectRow
 		now, _, err = s.rows.objects.Get(r, args.Key)
 		if now.Winner.State != 0 && now.Winner.Kept == bucket.Unversioned {
-			o, ok = o.Join(objectRow{Winner: now.Winner.nullVersion()}), true
+			o, ok = o.joinVersion(objectRow{Winner: now.Winner.nullVersion()}), true
 		}
 	}
 	if !ok || err != nil {
@@ -300,20 +300,37 @@ func (m *DeleteMarker) Unwrap() error {
 func (s *Store) find(ctx context.Context, b bucket.BucketID, k Key, name string, args objectArgs) (version,
 	*table.Fetched, error) {
 	v, f, err := s.state(ctx, b, k, name, args)
-	switch {
-	case err != nil:
-		return version{}, nil, err
-	case v.exists():
-		return v, f, nil
-	case v.kept():
-		err = &DeleteMarker{Key: k, Version: v.name(), Stamp: v.Stamp, Asked: name != ""}
-	case name != "":
-		err = fmt.Errorf("version %.80q of object %s: %w", name, quote(k), ErrNoSuchVersion)
-	default:
-		err = fmt.Errorf("object %s: %w", quote(k), ErrNoSuchKey)
+	if err == nil && v.State == 0 && conditionalName(name) {
+		f.Close()
+		if err = s.finishCreation(ctx, b, k); err == nil {
+			v, f, err = s.state(ctx, b, k, name, args)
+		}
 	}
-	f.Close()
-	return version{}, nil, err
+	if err != nil {
+		return version{}, nil, err
+	}
+	if v.Pending {
+		err = s.reconcileForRead(ctx, b, k, v)
+	}
+	if err == nil && !v.exists() {
+		err = v.missing(k, name)
+	}
+	if err != nil {
+		f.Close()
+		return version{}, nil, err
+	}
+	return v, f, nil
+}
+
+// missing is the error of a request for an object, or for the version of a name, that is in state v.
+func (v version) missing(k Key, name string) error {
+	switch {
+	case v.kept():
+		return &DeleteMarker{Key: k, Version: v.name(), Stamp: v.Stamp, Asked: name != ""}
+	case name != "":
+		return fmt.Errorf("version %.80q of object %s: %w", name, quote(k), ErrNoSuchVersion)
+	}
+	return fmt.Errorf("object %s: %w", quote(k), ErrNoSuchKey)
 }
 
 // state is find for a version in any state. It returns the zero version if there is no row.

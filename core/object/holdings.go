@@ -142,6 +142,9 @@ func (h *holdings) objects() error {
 			if o.Winner.exists() {
 				h.use(at, Usage{Bytes: o.Winner.Size})
 			}
+			if o.Winner.Pending {
+				h.loose("pending change of version %v of key %s", o.Winner.ID, quote(keyOf(at.Sort)))
+			}
 			if o.Winner.kept() {
 				h.use(at, Usage{Versions: 1, Metadata: chargeOf(h.s.rows.versions, at, o)})
 			} else {

@@ -9,7 +9,9 @@ import (
 	"unicode/utf8"
 
 	"granary/core/bucket"
+	"granary/core/rt"
 	"granary/core/table"
+	"granary/core/table/replica"
 )
 
 // VersionEntry is one version in a listing.
@@ -143,6 +145,11 @@ func (s *Store) versionsFrom(ctx context.Context, b bucket.BucketID, q VersionsQ
 		return from, nil, err
 	}
 	f.Close()
+	if v.Pending {
+		if err := s.reconcileForRead(ctx, b, k, v); err != nil {
+			return from, nil, err
+		}
+	}
 	nullSort := v.order().sort(k)
 	switch {
 	case q.VersionMarker == NullVersion && v.kept():
@@ -160,7 +167,7 @@ func (s *Store) listKept(ctx context.Context, b bucket.BucketID, q VersionsQuery
 		q.Delimiter = "" // in no key, but it might be in an escaped one
 	}
 	for {
-		res, err := table.ListRows(ctx, s.tables, s.rows.versions, table.ListRequest{Subject: "versions",
+		res, err := s.listVersionRows(ctx, b, table.ListRequest{Subject: "versions",
 			PK: pkOf(b), Prefix: escapePrefix(q.Prefix), Delimiter: escapePrefix(q.Delimiter), From: from,
 			Max: q.Max + 1}) // one more, since a null version comes first and may belong to another page
 		if err != nil {
@@ -182,6 +189,24 @@ func (s *Store) listKept(ctx context.Context, b bucket.BucketID, q VersionsQuery
 		}
 		from = res.Next // after a null version, newer ones of the key may follow
 	}
+}
+
+// listVersionRows lists rows of versions. It finishes the pending deletions that it passes, since the page
+// reveals them.
+func (s *Store) listVersionRows(ctx context.Context, b bucket.BucketID, q table.ListRequest) (
+	table.ListResult[objectRow], error) {
+	var keys []Key
+	q.Observe = func(sort, row []byte) {
+		if state(replica.PickUint(row, 1, 3)) == removed && replica.PickAt(row, 1, 25) != nil { // Pending
+			keys = append(keys, keyOf(sort))
+		}
+	}
+	res, err := table.ListRows(ctx, s.tables, s.rows.versions, q)
+	if keys = slices.Compact(keys); err != nil || len(keys) == 0 {
+		return res, err
+	}
+	return res, rt.Each(ctx, s.env, "finish deletion", removesMax, len(keys),
+		func(ctx context.Context, i int) error { return s.reconcileForRead(ctx, b, keys[i], version{}) })
 }
 
 // listPlain is listKept for objects that were written before there were versions, and not replaced since.

@@ -1,12 +1,10 @@
 package object
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"granary/core/bucket"
@@ -177,35 +175,13 @@ func (s *Store) SetHold(ctx context.Context, b bucket.BucketID, k Key, name stri
 //
 // Errors: ErrNoSuchKey, ErrNoSuchVersion, ErrBadKey, ErrBadVersion, *DeleteMarker, ErrLocked, ErrConflict,
 // *quorum.Error.
-// Cost: as amend, and a round.
+// Cost: as amend.
 func (s *Store) changeLock(ctx context.Context, b bucket.BucketID, k Key, name string,
 	change func(*version)) error {
-	now, f, err := s.find(ctx, b, k, name, objectArgs{})
-	if err != nil {
-		return err
-	}
-	f.Close()
-	name = cmp.Or(now.name(), NullVersion)
-	v, content, err := s.changeVersion(ctx, b, k, name, func(v *version) error {
-		if !v.exists() {
-			return fmt.Errorf("version of object %s: %w", quote(k), ErrNoSuchVersion)
-		}
+	return s.amend(ctx, b, k, name, true, func(v *version) {
 		change(v)
 		v.Guarded = true
-		return nil
 	})
-	if err != nil {
-		return err
-	}
-	// A late write of the same row ends what is being decided there. It must meet the lock.
-	row, err := s.rows.versions.Row(v.sort(k), objectRow{Winner: v})
-	if err == nil {
-		err = s.save(ctx, b, "lock of object "+quote(k), append(slices.Clone(content), row)...)
-	}
-	if err != nil {
-		return err
-	}
-	return s.follow(ctx, b, k, v, content)
 }
 
 // joinVersion joins the rows of a version. Once its lock was changed, no write from before replaces it: not

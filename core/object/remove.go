@@ -1,14 +1,13 @@
 package object
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"granary/core/bucket"
 	"granary/core/hlc"
+	"granary/core/quorum"
 	"granary/core/rt"
 	"granary/core/table"
 )
@@ -48,7 +47,7 @@ func (s *Store) Delete(ctx context.Context, b bucket.BucketID, k Key) error {
 //
 // Errors: ErrBadKey, ErrBadVersion, ErrLocked, *quorum.Error; under a condition, which needs a single
 // Removal, also ErrPrecondition and ErrNoSuchKey.
-// Cost of a version: 3 rounds; 8 if it is the present state of the key.
+// Cost of a version: 3 rounds; 4 if it is the present state of the key.
 func (s *Store) Remove(ctx context.Context, b bucket.BucketID, all []Removal) []Removed {
 	done := make([]Removed, len(all))
 	var objects, versions []int
@@ -74,24 +73,40 @@ func (s *Store) Remove(ctx context.Context, b bucket.BucketID, all []Removal) []
 // the others returns, once all are gone.
 func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, all []Removal, which []int,
 	done []Removed) {
-	gone := make([]version, len(all))
-	each := func(what string, f func(context.Context, int) error) {
-		_ = rt.Each(ctx, s.env, what, removesMax, len(which), func(ctx context.Context, n int) error {
-			i := which[n]
-			if done[i].Err == nil {
-				done[i].Err = f(ctx, i)
+	edits := make([]*versionEdit, len(all))
+	_ = rt.Each(ctx, s.env, "delete version", removesMax, len(which), func(ctx context.Context, n int) error {
+		i := which[n]
+		edits[i], done[i] = s.removeVersion(ctx, b, all[i])
+		return nil
+	})
+	var keys []Key
+	pending := map[Key][]int{}
+	for _, i := range which {
+		if k := all[i].Key; edits[i] != nil {
+			if pending[k] = append(pending[k], i); len(pending[k]) == 1 {
+				keys = append(keys, k)
 			}
-			return nil
-		})
+		}
 	}
-	each("delete version", func(ctx context.Context, i int) (err error) {
-		done[i].Version = all[i].Version
-		gone[i], done[i].Marker, err = s.removeVersion(ctx, b, all[i])
-		return err
+	// One reconciliation covers all edits of a key that were decided before it.
+	failures := make([]error, len(keys))
+	_ = rt.Each(ctx, s.env, "restore version", removesMax, len(keys), func(ctx context.Context, n int) error {
+		failures[n] = s.applyEdit(ctx, edits[pending[keys[n]][0]])
+		return nil
 	})
-	each("follow deleted version", func(ctx context.Context, i int) error {
-		return s.follow(ctx, b, all[i].Key, gone[i], nil)
-	})
+	var applied []*versionEdit
+	for n, k := range keys {
+		for _, i := range pending[k] {
+			if failures[n] != nil {
+				done[i].Err = quorum.Incomplete("version of object "+quote(k), failures[n])
+			} else {
+				applied = append(applied, edits[i])
+			}
+		}
+	}
+	if len(applied) > 0 {
+		s.clearPendingLater(b, applied)
+	}
 }
 
 // removeIf deletes an object under a condition.
@@ -141,6 +156,9 @@ func (s *Store) mark(ctx context.Context, b bucket.BucketID, all []Removal, whic
 			k := keys[n]
 			v := markers[k].at(table.Head{Stamp: result.Stamp})
 			v.Kept = as
+			if done[first[k]].Err != nil { // some replicas refused the last attempt, and others may have it
+				result.Err = quorum.Incomplete(w.Subject, result.Err)
+			}
 			done[first[k]] = v.deletion(result.Err)
 			if _, ok := bucket.PlannedAs(result.Err); ok {
 				again, refused = append(again, k), result.Err
@@ -156,147 +174,21 @@ func (s *Store) mark(ctx context.Context, b bucket.BucketID, all []Removal, whic
 	}
 }
 
-// removeVersion marks a version as deleted, and returns its row. isMarker says that it was a delete marker.
-func (s *Store) removeVersion(ctx context.Context, b bucket.BucketID, r Removal) (v version, isMarker bool,
-	err error) {
-	v, _, err = s.changeVersion(ctx, b, r.Key, r.Version, func(v *version) error {
+// removeVersion decides the deletion of a version. It returns the edit that the caller must apply, or nil if
+// nothing was deleted.
+func (s *Store) removeVersion(ctx context.Context, b bucket.BucketID, r Removal) (*versionEdit, Removed) {
+	e := s.newEdit(ctx, b, r.Key, r.Version)
+	isMarker := false
+	err := s.decideEdit(ctx, e, func(v *version) error {
 		isMarker = v.State == marker
 		v.State, v.Headers, v.Checksums, v.Lock, v.Bypass = removed, nil, nil, Lock{}, r.Bypass
 		return nil
 	})
-	if errors.Is(err, ErrNoSuchVersion) { // who deleted it may have stopped before the rest
-		err = nil
+	switch {
+	case errors.Is(err, ErrNoSuchVersion):
+		return nil, Removed{Version: r.Version}
+	case err != nil:
+		return nil, Removed{Version: r.Version, Err: err}
 	}
-	return v, isMarker, err
-}
-
-// changeVersion is rewrite of a version, unless its lock forbids the change.
-//
-// Errors: as rewrite; ErrLocked; ErrNoSuchVersion if a version was deleted before.
-func (s *Store) changeVersion(ctx context.Context, b bucket.BucketID, k Key, name string,
-	change func(*version) error) (next version, content []table.Row, err error) {
-	next, content, err = s.rewrite(ctx, b, k, name, func(v *version) error {
-		now := *v
-		v.Bypass = false
-		if err := change(v); err != nil {
-			return err
-		}
-		return s.rows.mayReplace(k, now, *v)
-	})
-	if r := (*table.Refusal)(nil); errors.As(err, &r) && r.Code == refusedChange {
-		err = fmt.Errorf("%w, say replicas: %s", ErrLocked, r.Msg)
-	}
-	return next, content, err
-}
-
-// errPassed means that the present state of a key is not the one any more that was looked at.
-var errPassed = errors.New("another state has replaced it")
-
-// follow brings the row of an object up to date after one of its versions was changed or deleted. The object
-// row is a copy of the newest version that is left. Whoever changes one of the two looks at the other one
-// afterwards: so of two changes that race, the later one corrects.
-func (s *Store) follow(ctx context.Context, b bucket.BucketID, k Key, v version, content []table.Row) error {
-	for {
-		now, f, err := s.state(ctx, b, k, "", objectArgs{})
-		if err != nil {
-			return err
-		}
-		f.Close()
-		if now.ID != v.ID || !now.kept() || v.State != removed && now.Copied >= v.Amended.Stamp {
-			return nil
-		}
-		next := v
-		if v.State == removed {
-			if next, content, err = s.newest(ctx, b, k); err != nil {
-				return err
-			}
-		}
-		if err = s.replace(ctx, b, k, now, next, content); err != nil && !errors.Is(err, errPassed) {
-			return err
-		}
-		if err != nil || next.State == 0 {
-			continue
-		}
-		if v, content, err = s.version(ctx, b, k, next.name()); err != nil {
-			return err
-		}
-	}
-}
-
-// replace makes a version the present state of a key, if a certain one still is. A zero version stands for
-// none.
-//
-// Errors: errPassed, ErrConflict, *quorum.Error.
-func (s *Store) replace(ctx context.Context, b bucket.BucketID, k Key, was, next version,
-	content []table.Row) error {
-	row, err := rowOf(b, k, "", objectArgs{Data: true})
-	if err != nil {
-		return err
-	}
-	id := s.newID()
-	_, err = s.tables.WriteIf(ctx, table.Conditional{Subject: "object " + quote(k), Row: row, ID: id,
-		Judge: func(f *table.Fetched) error {
-			now, _, err := table.Joined(f, s.rows.objects, row.Sort)
-			if err == nil && (now.Winner.ID != was.ID || now.Winner.Copied != was.Copied) {
-				err = errPassed
-			}
-			return err
-		},
-		Make: func(h table.Head) ([]table.Row, error) {
-			v := next
-			if v.State == 0 {
-				v = version{ID: id, Stamp: h.Stamp, State: marker}
-			}
-			v.Copied, v.Amended = next.Amended.Stamp, h
-			row, err := s.rows.objects.Row([]byte(k), objectRow{Winner: v})
-			return append(slices.Clone(content), row), err
-		}})
-	return err
-}
-
-// newest returns the newest version of a key that is left, with its content; the zero version if there is
-// none.
-func (s *Store) newest(ctx context.Context, b bucket.BucketID, k Key) (v version, content []table.Row,
-	err error) {
-	if v, content, err = s.version(ctx, b, k, NullVersion); err != nil {
-		return v, nil, err
-	}
-	if !v.kept() {
-		v, content = version{}, nil
-	}
-	q := table.ListRequest{Subject: "versions of " + quote(k), PK: pkOf(b), Prefix: escapeKey(k), Max: 2}
-	for more := true; more; {
-		page, err := table.ListRows(ctx, s.tables, s.rows.versions, q)
-		if err != nil {
-			return v, nil, err
-		}
-		for _, item := range page.Items {
-			other := item.Value.Winner
-			if other.Kept != bucket.Versioned {
-				continue
-			}
-			if p, q := other.order(), v.order(); v.State != 0 && bytes.Compare(p[:], q[:]) < 0 {
-				return v, content, nil
-			}
-			// The listing leaves most of the row out, and another deletion may be faster.
-			if o, with, err := s.version(ctx, b, k, other.name()); err != nil || o.kept() {
-				return o, with, err
-			}
-		}
-		q.From, more = page.Next, page.More
-	}
-	return v, content, nil
-}
-
-// version reads the row of a version at a quorum, with the rows of its content that a write of it needs. It
-// returns the zero version if there is no row.
-func (s *Store) version(ctx context.Context, b bucket.BucketID, k Key, name string) (v version,
-	content []table.Row, err error) {
-	v, f, err := s.state(ctx, b, k, name, objectArgs{Data: true})
-	if err != nil {
-		return v, nil, err
-	}
-	defer f.Close()
-	content, err = s.contentIn(f, v)
-	return v, content, err
+	return e, Removed{Version: r.Version, Marker: isMarker}
 }

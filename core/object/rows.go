@@ -76,6 +76,9 @@ type version struct {
 	Guarded bool `cbor:"23,keyasint,omitempty"`
 	// Bypass says that the change which made this state ignored a retention in governance mode.
 	Bypass bool `cbor:"24,keyasint,omitempty"`
+	// Pending says, in a version row, that the object row may not show its last change yet. A reader must
+	// reconcile the two before it reveals that change.
+	Pending bool `cbor:"25,keyasint,omitempty"`
 
 	// tried has the stamps of a write in progress. It is not stored.
 	tried *restamped
@@ -179,15 +182,21 @@ type objectRow struct {
 	Winner version `cbor:"1,keyasint"`
 	// Decided is the newest ballot that is over, see table.Def.
 	Decided table.Ballot `cbor:"3,keyasint,omitzero"`
+	// Lasted is, in an object row, the newest conditional write that made a version; see table.Def.
+	Lasted table.Position `cbor:"4,keyasint,omitzero"`
+	// Applied is, in a version row, when Pending was last cleared. It makes that write newer than the closed
+	// timestamp, however old the change is.
+	Applied hlc.Stamp `cbor:"5,keyasint,omitempty"`
 }
 
 // Join implements crdt.Lattice: the newer winner, and what else is known of both, each by itself.
 func (o objectRow) Join(p objectRow) objectRow {
 	j := objectRow{Winner: o.Winner}
-	if o.Winner.head().Compare(p.Winner.head()) < 0 {
+	if order := o.Winner.head().Compare(p.Winner.head()); order < 0 || order == 0 && o.Winner.Pending {
 		j.Winner = p.Winner
 	}
-	j.Decided = o.Decided.Higher(p.Decided)
+	j.Decided, j.Lasted = o.Decided.Higher(p.Decided), o.Lasted.Later(p.Lasted)
+	j.Applied = max(o.Applied, p.Applied)
 	return j
 }
 
@@ -199,7 +208,7 @@ func (o objectRow) decide(b table.Ballot) objectRow {
 
 // newest is the newest stamp in the row.
 func (o objectRow) newest() hlc.Stamp {
-	return max(o.Winner.Stamp, o.Winner.Amended.Stamp, o.Decided.Stamp)
+	return max(o.Winner.Stamp, o.Winner.Amended.Stamp, o.Decided.Stamp, o.Applied)
 }
 
 // oldest is the oldest stamp in the row, of those that are set.
@@ -216,7 +225,7 @@ func (o objectRow) oldest() (oldest hlc.Stamp) {
 var newestID = VersionID(bytes.Repeat([]byte{0xff}, len(VersionID{})))
 
 // spent reports whether the row says nothing but that there is no object, nor a delete marker.
-func (o objectRow) spent() bool { return !o.Winner.kept() }
+func (o objectRow) spent() bool { return !o.Winner.kept() && !o.Winner.Pending }
 
 func compareIDs(a, b VersionID) int { return bytes.Compare(a[:], b[:]) }
 
@@ -225,13 +234,13 @@ func (o objectRow) project() objectRow {
 	v := o.Winner
 	return objectRow{Winner: version{ID: v.ID, Stamp: v.Stamp, State: v.State, Size: v.Size, ETag: v.ETag,
 		Checksums: v.Checksums, Class: v.Class, Chain: v.Chain, Amended: v.Amended, Kept: v.Kept,
-		Guarded: v.Guarded}}
+		Guarded: v.Guarded, Pending: v.Pending}}
 }
 
 // listed are the fields that project keeps.
 var listed = []table.Field{{Key: 1, In: []table.Field{
 	{Key: 1}, {Key: 2}, {Key: 3}, {Key: 4}, {Key: 5}, {Key: 7}, {Key: 15}, {Key: 16}, {Key: 19}, {Key: 20},
-	{Key: 23},
+	{Key: 23}, {Key: 25},
 }}}
 
 // summary is project and exists on an encoded row.
@@ -354,6 +363,7 @@ func RegisterTables(r *table.Registry, writeLocks *bucket.Rows) *Rows {
 		Version: 1,
 		PKLen:   pkLen, Join: objectRow.Join, Head: func(o objectRow) table.Head { return o.Winner.head() },
 		Decided: func(o objectRow) table.Ballot { return o.Decided }, Decide: objectRow.decide,
+		Lasted:  func(o objectRow) table.Position { return o.Lasted },
 		Live:    func(o objectRow) bool { return o.Winner.exists() },
 		Project: objectRow.project, Summary: summary, OnMerge: rows.supersede,
 		Parts: func(reader *table.Reader, at table.Address, o objectRow, f func(table.Row)) (bool, error) {

@@ -66,6 +66,7 @@ type Store struct {
 	gc       table.GC
 	releases *releases
 	lookUps  *lookUps
+	versions *versionJob
 
 	blockSize    int64
 	lifecycleDay lifecycle.Day
@@ -86,6 +87,7 @@ func New(c Config) *Store {
 	s.topology, s.endpoint, s.gc = c.Topology, c.Endpoint, c.Tables.GC()
 	s.gc.ReadMax = cmp.Or(s.gc.ReadMax, table.RequestMax)
 	s.releases, s.lookUps = newReleases(s, c.Jobs), newLookUps(s, c.Jobs)
+	s.versions = newVersionJob(s, c.Jobs)
 	s.rows.freed = s.releases.add
 	s.rows.now = s.now
 	rpc.Handle(c.Endpoint, methodLookUp, s.handleLookUp)
@@ -104,9 +106,10 @@ func New(c Config) *Store {
 	return s
 }
 
-// Start begins the background work: freeing space.
+// Start begins the background work: freeing space, and finishing changes of versions.
 func (s *Store) Start() {
 	s.releases.job.Start(s.group, s.releases.step)
+	s.versions.job.StartEvery(s.group, s.versions.pause, s.versions.pass)
 	if s.gc.WriteMax > 0 {
 		s.lookUps.job.StartEvery(s.group, s.around(2*s.gc.ReadMax), s.lookUps.pass)
 	}
@@ -188,7 +191,7 @@ func (s *Store) commitAs(ctx context.Context, b bucket.BucketID, k Key, v versio
 			stamped, err := rows(v, s.rowsOf)
 			return append(slices.Clone(with), stamped...), err
 		})
-		v.ID, v.Stamp, v.Chain = written.ID, written.Stamp, written.Chain
+		v.ID, v.Stamp, v.Chain, v.Kept = written.ID, written.Stamp, written.Chain, written.Kept
 		return v.info(k), err
 	}
 	stamp, err := s.tables.WriteOne(ctx, table.Write{Subject: "object " + quote(k), PK: pkOf(b),
@@ -198,9 +201,7 @@ func (s *Store) commitAs(ctx context.Context, b bucket.BucketID, k Key, v versio
 				return v.tried.rows(s, k, v)
 			})
 		}}}})
-	written := v // a cancelled write goes on, and still reads v
-	written.Stamp = stamp
-	return written.info(k), err
+	return v.at(table.Head{Stamp: stamp}).info(k), err
 }
 
 // doubted is the error of a commit that some replicas refused because it came too late, or because the

@@ -68,7 +68,7 @@ var stories = []story{
 	{"replaced version", "versions: what only a version names is garbage", versionReplaced},
 	{"version replaced before it was learned", "versions: a decided version is not stored",
 		versionOverwritten},
-	{"two deletions of versions", "versions: nobody looks at a version that returned", versionsDeleted},
+	{"two deletions of versions", "versions: a change ignores the current version", versionsDeleted},
 }
 
 // TestStories tells every story as the code is, and broken.

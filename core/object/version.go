@@ -11,6 +11,7 @@ import (
 	"granary/core/block"
 	"granary/core/bucket"
 	"granary/core/hlc"
+	"granary/core/quorum"
 	"granary/core/table"
 	"granary/core/table/replica"
 )
@@ -36,12 +37,17 @@ func versioningOf(ctx context.Context) bucket.Versioning {
 }
 
 // planned calls write with the versioning that the bucket probably has, and again if replicas know better.
+// Other replicas may have stored a plain write that some refused, so the outcome of a failed repetition is
+// unknown. The refusal of a conditional write is final.
 func planned(ctx context.Context, write func(bucket.Versioning) error) error {
 	const triesMax = 4 // more can only be needed while the versioning changes
 	as := versioningOf(ctx)
 	for try := 1; ; try++ {
 		err := write(as)
 		now, ok := bucket.PlannedAs(err)
+		if _, conditional := ConditionOf(ctx); try > 1 && !conditional {
+			err = quorum.Incomplete("object", err)
+		}
 		if !ok || try == triesMax {
 			return err
 		}
@@ -82,6 +88,11 @@ func (v version) name() string {
 		text = p[:plainLen]
 	}
 	return base64.RawURLEncoding.EncodeToString(text)
+}
+
+// conditionalName reports whether a name is that of a version which was written under a condition.
+func conditionalName(name string) bool {
+	return len(name) == base64.RawURLEncoding.EncodedLen(len(versionOrder{}))
 }
 
 // The sort keys of versions:
@@ -126,14 +137,17 @@ func (v version) sort(k Key) []byte {
 
 // rowsOf makes the rows of a new state of a key: that of the version if it is kept, and last that of the key.
 func (s *Store) rowsOf(k Key, v version) (rows []table.Row, err error) {
+	object := objectRow{Winner: v}
 	if v.Kept != bucket.Unversioned {
-		row, err := s.rows.versions.Row(v.sort(k), objectRow{Winner: v})
+		row, err := s.rows.versions.Row(v.sort(k), object)
 		if err != nil {
 			return nil, err
 		}
-		rows = append(rows, row)
+		if rows = append(rows, row); v.head().Conditional() {
+			object.Lasted = v.head().Position()
+		}
 	}
-	row, err := s.rows.objects.Row([]byte(k), objectRow{Winner: v})
+	row, err := s.rows.objects.Row([]byte(k), object)
 	return append(rows, row), err
 }
 
@@ -176,7 +190,8 @@ func (r *Rows) registerVersions(to *table.Registry) {
 		Verify: func(reader *table.Reader, at table.Address, o objectRow) error {
 			return r.verifyObject(reader, []byte(keyOf(at.Sort)), o)
 		},
-		OnRepair: func(tx *table.Tx, at table.Address, _ *objectRow) error {
+		OnRepair: func(tx *table.Tx, at table.Address, is *objectRow) error {
+			r.versions.SetFlag(tx, at.Sort, is != nil && is.Winner.Pending)
 			return r.leftOver(tx, []byte(keyOf(at.Sort)))
 		}})
 }
@@ -204,6 +219,9 @@ func (r *Rows) admitVersion(tx *table.Tx, at table.Address, old *objectRow, in o
 		if err := r.mayReplace(Key(keyOf(at.Sort)), old.Winner, in.Winner); err != nil {
 			return &table.Refusal{Code: refusedChange, Msg: err.Error()}
 		}
+	}
+	if in.spent() && in.Applied != 0 { // the end of a deletion, which may outlive its bucket
+		return nil
 	}
 	return r.writeLocks.Admit(&tx.Reader, bucketOf(at.PK))
 }
@@ -255,6 +273,15 @@ func (r *Rows) supersedeVersion(tx *table.Tx, at table.Address, old *objectRow, 
 		if err := r.forget(tx, []byte(keyOf(at.Sort)), loser, joined.Winner.head().Stamp, loose); err != nil {
 			return err
 		}
+	}
+	if old != nil && old.Winner.Pending || joined.Winner.Pending {
+		r.versions.SetFlag(tx, at.Sort, joined.Winner.Pending)
+	}
+	if tx.Origin() != table.Coordinator || in.Winner.Amended != (table.Head{}) {
+		r.flagObject(tx, []byte(keyOf(at.Sort)))
+	}
+	if in.Applied != 0 && old != nil && old.Winner.head().Compare(in.Winner.head()) >= 0 {
+		return nil // clearing Pending is no change for clients
 	}
 	return r.note(tx, at, []byte(keyOf(at.Sort)), old, in.Winner)
 }

@@ -1,0 +1,43 @@
+package world
+
+import (
+	"testing"
+	"time"
+)
+
+// TestVersionRounds compares the round trips of operations in a bucket with versions with their budgets. The
+// requests follow each other without a pause.
+func TestVersionRounds(t *testing.T) {
+	w, c := flatWorld(t, 5)
+	c.do("PUT", "/bucket", nil, "X-Amz-Bucket-Object-Lock-Enabled", "true")
+	w.Sched.Run(5 * time.Second)
+	put := func(header ...string) (version, etag string) {
+		t.Helper()
+		h := c.must(200, 1, "PUT", "/bucket/k", content(1024), header...).Header()
+		return "versionId=" + h.Get("X-Amz-Version-Id"), h.Get("ETag")
+	}
+	first, etag := put("If-None-Match", "*")
+	second, _ := put("If-Match", etag)
+	third, _ := put()
+	until := w.Env.Wall().Add(time.Hour).UTC().Format(time.RFC3339)
+	for _, change := range [][2]string{
+		{"tagging", "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"},
+		{"legal-hold", "<LegalHold><Status>OFF</Status></LegalHold>"},
+		{"retention", "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>" + until +
+			"</RetainUntilDate></Retention>"},
+	} {
+		for _, version := range []string{"", "&" + third, "&" + first} {
+			c.must(200, 3, "PUT", "/bucket/k?"+change[0]+version, []byte(change[1]))
+		}
+	}
+	remove := func(rounds float64, version string) {
+		t.Helper()
+		c.must(204, rounds, "DELETE", "/bucket/k?"+version, nil, "X-Amz-Bypass-Governance-Retention", "true")
+	}
+	remove(3, first)
+	remove(4, third)
+	c.must(200, 1, "GET", "/bucket/k", nil)
+	c.must(404, 1, "GET", "/bucket/k?"+third, nil)
+	remove(4, second)
+	c.must(404, 1, "GET", "/bucket/k", nil)
+}
