@@ -2,6 +2,7 @@ package check
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -23,12 +24,17 @@ type VersionOp struct {
 	Note   string // for reports
 	// Until is when the lock ends that the operation asks for; 0: it asks for none.
 	Until time.Duration
+	// Locks are those that a write asks for, or that a Get shows: LegalHold, or the date of a retention.
+	Locks []string
 	// ReturnedAt is the true time.
 	ReturnedAt time.Duration
 
 	Outcome      Outcome
 	Call, Return int64
 }
+
+// LegalHold stands for a legal hold in VersionOp.Locks.
+const LegalHold = "legal hold"
 
 // ListedVersion is a version in a listing.
 type ListedVersion struct {
@@ -62,8 +68,8 @@ func (h *VersionHistory) Now() int64 { return h.events + 1 }
 // life is what is certain about a version that was acknowledged.
 type life struct {
 	from   int64 // it is there from here on
-	to     int64 // the first deletion by its id was called
-	gone   int64 // such a deletion was acknowledged
+	to     int64 // the first deletion by its id was called, of those that were not refused
+	gone   int64 // such a deletion was acknowledged, or a reader saw it
 	value  ValueID
 	marker bool
 }
@@ -71,10 +77,9 @@ type life struct {
 // versionsJudge collects violations.
 type versionsJudge struct {
 	lives map[string]*life // by key and version
-	// latest has the latest versions of the last listing. doubt has the keys of which the deletion of a
-	// version was interrupted: their objects may show it still.
+	ops   []VersionOp
+	// latest has the latest versions of the last listing.
 	latest map[string]string
-	doubt  map[string]bool
 	all    []Violation
 }
 
@@ -86,10 +91,11 @@ func (j *versionsJudge) found(f Fault, key, version, format string, args ...any)
 }
 
 // Versions demands that each acknowledged version can be read by its id, and is listed, until it is deleted
-// by its id, and never afterwards. Reads and listings from event number since on must succeed. At the end
-// the present state of each key is the latest version.
+// by its id. Once that is acknowledged or any reader has seen it, no read returns the version, by its id or
+// by its key. A write, deletion or lock that failed for certain is never visible. Reads and listings from
+// event number since on must succeed, and the present state of each key is then the latest version.
 func Versions(h *VersionHistory, since int64) []Violation {
-	j := &versionsJudge{lives: map[string]*life{}, doubt: map[string]bool{}}
+	j := &versionsJudge{lives: map[string]*life{}, ops: h.Ops}
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		if op.Outcome != OK || op.ByID || !op.Kind.writes() {
@@ -103,15 +109,13 @@ func Versions(h *VersionHistory, since int64) []Violation {
 	}
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if op.ByID && op.Outcome != OK {
-			j.doubt[op.Key] = true
-		}
-		if l := j.lives[versionName(op.Key, op.Version)]; l != nil && op.ByID {
+		if l := j.lives[versionName(op.Key, op.Version)]; l != nil && op.ByID && op.Outcome != Failed {
 			if l.to = min(l.to, op.Call); op.Outcome == OK {
 				l.gone = min(l.gone, op.Return)
 			}
 		}
 	}
+	j.noteSeenDeletions()
 	for i := range h.Ops {
 		switch op := &h.Ops[i]; {
 		case op.Kind.writes(), op.Kind == Lock:
@@ -120,17 +124,81 @@ func Versions(h *VersionHistory, since int64) []Violation {
 		case op.Outcome != OK && op.Call >= since:
 			j.found(Unreadable, op.Key, op.Version, "%v #%d: %s", op.Kind, i, op.Note)
 		case op.Outcome == OK && op.Kind == List:
-			j.list(i, op)
-		case op.Outcome == OK && op.Kind == Head:
-			if latest := j.latest[op.Key]; latest != op.Version && !j.doubt[op.Key] {
-				j.found(Stale, op.Key, op.Version, "is the present state in #%d, the latest is %q", i, latest)
+			if j.list(i, op); op.Call >= since {
+				j.countUnacknowledged(i, op)
 			}
+		case op.Outcome == OK && op.Kind == Head:
+			j.head(i, op, op.Call >= since)
 		case op.Outcome == OK:
 			j.get(i, op)
+			j.findRefused(i, op)
 		}
 	}
 	sortViolations(j.all)
 	return j.all
+}
+
+// noteSeenDeletions ends the life of each version when a reader has seen its deletion.
+func (j *versionsJudge) noteSeenDeletions() {
+	for name, l := range j.lives { //det:ok each is changed by itself
+		key, version, _ := strings.Cut(name, "\x00")
+		for i := range j.ops {
+			op := &j.ops[i]
+			if op.Outcome == OK && l.from < op.Call && l.to < op.Return && op.gone(key, version) {
+				l.gone = min(l.gone, op.Return)
+			}
+		}
+	}
+}
+
+// head judges the read of a key. final says that no write is in progress.
+func (j *versionsJudge) head(i int, op *VersionOp, final bool) {
+	if l := j.lives[versionName(op.Key, op.Version)]; l != nil && l.gone < op.Call {
+		j.found(Resurrected, op.Key, op.Version, "was deleted by its id, and is the present state in #%d", i)
+	} else if latest := j.latest[op.Key]; final && latest != op.Version {
+		j.found(Stale, op.Key, op.Version, "is the present state in #%d, the latest is %q", i, latest)
+	}
+}
+
+// findRefused reports content and locks in the read of a version that only refused writes can explain.
+func (j *versionsJudge) findRefused(i int, read *VersionOp) {
+	var allowed []string
+	for n := range j.ops {
+		op := &j.ops[n]
+		wrote := op.Kind == Put && op.Value == read.Value
+		switch {
+		case wrote && op.Outcome == Failed:
+			j.found(TakenBack, read.Key, read.Version, "in #%d was written by #%d, which failed", i, n)
+			return
+		case op.Outcome != Failed && (wrote || op.Kind == Lock && op.Version == read.Version):
+			allowed = append(allowed, op.Locks...)
+		}
+	}
+	for _, lock := range read.Locks {
+		if !slices.Contains(allowed, lock) {
+			j.found(TakenBack, read.Key, read.Version, "has a lock in #%d that was never granted: %s",
+				i, lock)
+		}
+	}
+}
+
+// countUnacknowledged demands that a listing has no more unacknowledged delete markers of a key than there
+// are deletions of it with an unknown outcome. Unlike other versions, a marker does not show who wrote it.
+func (j *versionsJudge) countUnacknowledged(i int, list *VersionOp) {
+	unknown := map[string]int{}
+	for n := range j.ops {
+		if op := &j.ops[n]; op.Kind == Delete && !op.ByID && op.Outcome == Unknown {
+			unknown[op.Key]++
+		}
+	}
+	for _, v := range list.Listed {
+		if !v.Marker || j.lives[versionName(v.Key, v.Version)] != nil {
+			continue
+		}
+		if unknown[v.Key]--; unknown[v.Key] < 0 {
+			j.found(TakenBack, v.Key, v.Version, "is a marker in #%d that only a failed deletion explains", i)
+		}
+	}
 }
 
 // get judges the read of a version.

@@ -14,6 +14,10 @@ func TestVersions(t *testing.T) {
 	removed := VersionOp{Kind: Delete, Key: "k", Version: "v", ByID: true}
 	v := ListedVersion{Key: "k", Version: "v", Latest: true}
 	list := func(all ...ListedVersion) VersionOp { return VersionOp{Kind: List, Listed: all} }
+	failed := func(op VersionOp) VersionOp { op.Outcome = Failed; return op }
+	current := VersionOp{Kind: Head, Key: "k", Version: "v"}
+	hold := VersionOp{Kind: Lock, Key: "k", Version: "v", Locks: []string{LegalHold}}
+	held := VersionOp{Kind: Get, Key: "k", Version: "v", Value: 1, Locks: []string{LegalHold}}
 	for _, c := range []struct {
 		name  string
 		then  []VersionOp
@@ -35,6 +39,14 @@ func TestVersions(t *testing.T) {
 		{"back again", []VersionOp{removed, read}, Resurrected, "is there"},
 		{"an older present state", []VersionOp{list(v), {Kind: Head, Key: "k", Version: "u"}}, Stale,
 			"the latest is"},
+		{"a refused deletion", []VersionOp{failed(removed), gone}, Lost, "is not there"},
+		{"the present state after its deletion", []VersionOp{removed, current}, Resurrected, "present state"},
+		{"a refused write", []VersionOp{failed(VersionOp{Kind: Put, Key: "k", Value: 2}),
+			{Kind: Get, Key: "k", Version: "w", Value: 2}}, TakenBack, "which failed"},
+		{"a refused marker", []VersionOp{failed(VersionOp{Kind: Delete, Key: "k", Marker: true}),
+			list(v, ListedVersion{Key: "k", Version: "w", Marker: true})}, TakenBack, "is a marker"},
+		{"a lock", []VersionOp{hold, held}, "", ""},
+		{"a refused lock", []VersionOp{failed(hold), held}, TakenBack, "never granted"},
 		{"listed after its deletion", []VersionOp{removed, list(v)}, ListGhost, "is listed"},
 		{"not listed", []VersionOp{list()}, ListMissing, "is not listed"},
 		{"listed twice", []VersionOp{list(v, ListedVersion{Key: "k", Version: "v"})}, ListShape, "twice"},
@@ -49,6 +61,26 @@ func TestVersions(t *testing.T) {
 		if c.fault == "" && len(got) > 0 || c.fault != "" && (len(got) != 1 || got[0].Fault != c.fault ||
 			!strings.Contains(got[0].Text, c.text)) {
 			t.Errorf("%s: %v, want %q: %s", c.name, got, c.fault, c.text)
+		}
+	}
+}
+
+// TestInterruptedDeletion: a deletion with an unknown outcome may take effect at any time, but for all
+// readers at once.
+func TestInterruptedDeletion(t *testing.T) {
+	current := VersionOp{Kind: Head, Key: "k", Version: "v"}
+	for _, seen := range []VersionOp{{Kind: Get, Key: "k", Version: "v"}, {Kind: List}} {
+		var h VersionHistory
+		h.End(h.Begin(VersionOp{Kind: Put, Key: "k", Version: "v", Value: 1}), OK, 0)
+		h.End(h.Begin(VersionOp{Kind: Delete, Key: "k", Version: "v", ByID: true}), Unknown, 0)
+		h.End(h.Begin(current), OK, 0)
+		h.End(h.Begin(seen), OK, 0)
+		if got := Versions(&h, Forever); len(got) > 0 {
+			t.Errorf("%v: %v", seen.Kind, got)
+		}
+		h.End(h.Begin(current), OK, 0)
+		if got := Versions(&h, Forever); len(got) != 1 || got[0].Fault != Resurrected {
+			t.Errorf("%v, and then the key: %v, want %q", seen.Kind, got, Resurrected)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -19,6 +20,10 @@ const (
 	GetVersion    Kind = "get-version"
 	RemoveVersion Kind = "remove-version"
 	LockVersion   Kind = "lock-version"
+	// CompareVersion reads the version whose deletion was requested last, and then its key.
+	CompareVersion Kind = "compare-version"
+	// RemoveNewest deletes the version that was acknowledged last, which is usually the current one.
+	RemoveNewest Kind = "remove-newest"
 )
 
 // Versions draws the operations of clients in a bucket with versions. They write a few keys, and read, list
@@ -27,7 +32,7 @@ const (
 func Versions(r *rand.Rand, nodes int, span time.Duration, first uint64, locks bool) (ops []Op) {
 	clients, keys, n := 2+r.IntN(4), 1+r.IntN(4), 40+r.IntN(60)
 	kinds := []Kind{Put, Put, Put, Put, Create, Delete, RemoveVersion, RemoveVersion, RemoveVersion,
-		GetVersion, GetVersion, List}
+		GetVersion, GetVersion, List, RemoveNewest, CompareVersion, CompareVersion}
 	if locks {
 		kinds = append(kinds, LockVersion, RemoveVersion, RemoveVersion)
 	}
@@ -63,6 +68,8 @@ type versioned struct {
 	*runner
 	h    *check.VersionHistory
 	made []made
+	// removed is the version whose deletion was requested last.
+	removed made
 }
 
 // RunVersions carries out a plan of Versions, as Run does.
@@ -89,6 +96,11 @@ func VerifyVersions(c Config, h *check.VersionHistory) (since int64) {
 	for node := range r.c.At {
 		r.list(&Op{Node: node, Kind: List, Max: 100})
 	}
+	for _, v := range h.Ops[len(h.Ops)-1].Listed { // and the versions that no client was told of
+		if listed := (made{v.Key, v.Version}); !slices.Contains(all, listed) {
+			r.read(&Op{Kind: GetVersion}, listed)
+		}
+	}
 	keys := map[string]bool{}
 	for i, v := range all {
 		if !keys[v.key] {
@@ -113,7 +125,7 @@ func (r *versioned) head(op *Op) {
 }
 
 func (r *versioned) do(op *Op) {
-	if op.Kind == GetVersion || op.Kind == RemoveVersion || op.Kind == LockVersion {
+	if slices.Contains([]Kind{GetVersion, RemoveVersion, RemoveNewest, LockVersion}, op.Kind) {
 		if len(r.made) == 0 {
 			return
 		}
@@ -124,6 +136,10 @@ func (r *versioned) do(op *Op) {
 		case LockVersion:
 			r.lock(op, v)
 		default:
+			if op.Kind == RemoveNewest {
+				v = r.made[len(r.made)-1]
+			}
+			r.removed = v
 			r.write(op, check.VersionOp{Kind: check.Delete, Key: v.key, Version: v.version, ByID: true},
 				ask{method: http.MethodDelete, key: v.key, query: "versionId=" + auth.EscapeQuery(v.version),
 					header: http.Header{"X-Amz-Bypass-Governance-Retention": {"true"}}})
@@ -133,6 +149,11 @@ func (r *versioned) do(op *Op) {
 	switch op.Kind {
 	case List:
 		r.list(op)
+	case CompareVersion:
+		if v := r.removed; v.key != "" {
+			r.read(op, v)
+			r.head(&Op{ID: op.ID, Client: op.Client, Node: op.Node, Kind: Head, Key: v.key})
+		}
 	case Delete:
 		r.write(op, check.VersionOp{Kind: check.Delete, Key: op.Key, Marker: true},
 			ask{method: http.MethodDelete, key: op.Key})
@@ -149,9 +170,20 @@ func (r *versioned) do(op *Op) {
 		case op.Retain < 0:
 			a.header.Set("X-Amz-Object-Lock-Legal-Hold", "ON")
 		}
-		r.write(op, check.VersionOp{Kind: check.Put, Key: op.Key, Value: check.ValueID(v.id), Until: until},
-			a)
+		r.write(op, check.VersionOp{Kind: check.Put, Key: op.Key, Value: check.ValueID(v.id), Until: until,
+			Locks: locksOf(a.header)}, a)
 	}
+}
+
+// locksOf returns the locks that the headers of a request or response name.
+func locksOf(h http.Header) (locks []string) {
+	if date := h.Get("X-Amz-Object-Lock-Retain-Until-Date"); date != "" {
+		locks = append(locks, date)
+	}
+	if h.Get("X-Amz-Object-Lock-Legal-Hold") == "ON" {
+		locks = append(locks, check.LegalHold)
+	}
+	return locks
 }
 
 // until returns when the lock of an operation ends, by the true time and as a date.
@@ -170,11 +202,14 @@ func (r *versioned) until(op *Op) (end time.Duration, date string) {
 func (r *versioned) lock(op *Op, v made) {
 	until, date := r.until(op)
 	what, document := "legal-hold", "<LegalHold><Status>ON</Status></LegalHold>"
+	lock := check.LegalHold
 	if op.Retain > 0 {
+		lock = date
 		what, document = "retention", "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>"+date+
 			"</RetainUntilDate></Retention>"
 	}
-	r.write(op, check.VersionOp{Kind: check.Lock, Key: v.key, Version: v.version, Until: until},
+	r.write(op, check.VersionOp{Kind: check.Lock, Key: v.key, Version: v.version, Until: until,
+		Locks: []string{lock}},
 		ask{method: http.MethodPut, key: v.key, query: what + "=&versionId=" + auth.EscapeQuery(v.version)}.
 			text(document))
 }
@@ -208,6 +243,7 @@ func (r *versioned) read(op *Op, v made) {
 			if err == nil && n == ans.Length {
 				rec := &r.h.Ops[i] // which may have moved during the copy
 				rec.Value, rec.Fault, outcome = check.ValueID(content.v.id), content.fault, check.OK
+				rec.Locks = locksOf(ans.Header)
 			}
 		case http.StatusMethodNotAllowed:
 			r.h.Ops[i].Marker, outcome = true, check.OK
