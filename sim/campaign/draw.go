@@ -34,6 +34,7 @@ func Draw(seed uint64, o Options) *Plan {
 	p := &Plan{Seed: seed, Mutants: o.Mutants, Flags: o.flags()}
 	if o.Mail {
 		p.drawMail(stream, o)
+		p.drawLiveness(stream(livenessStream), o)
 		return p
 	}
 	p.Config.drawNodes(stream(1))
@@ -81,6 +82,7 @@ func Draw(seed uint64, o Options) *Plan {
 	p.Config.Level = levels[r.IntN(len(levels))]
 	workload.DrawLevels(r, p.Ops)
 	p.Items = items.Draw(stream(5), o.itemOps(ops), span)
+	p.drawLiveness(stream(livenessStream), o)
 	return p
 }
 
@@ -90,7 +92,8 @@ func (o *Options) flags() (s string) {
 		on   bool
 		text string
 	}{{o.Calm, " -calm"}, {o.Items, " -items"}, {o.Resting, " -resting"}, {o.Collect, " -collect"},
-		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"}} {
+		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"},
+		{o.Background, " -background"}} {
 		if f.on {
 			s += f.text
 		}

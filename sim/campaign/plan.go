@@ -38,6 +38,9 @@ type Plan struct {
 	// Versions are operations in a bucket of their own that keeps versions. If there are some, the other
 	// bucket keeps versions, too.
 	Versions []workload.Op
+	// Expiring are operations in a third bucket, which has lifecycle rules. It keeps versions if the others
+	// do.
+	Expiring []workload.Op
 	// Mail are the steps of mail clients. A plan with Config.Mail has no other clients.
 	Mail []messages.Step
 }
@@ -66,6 +69,12 @@ type Config struct {
 	Settle     time.Duration `json:"settle,omitempty"`  // from the healing to the verification; 0: a minute
 	Level      check.Level   `json:"level,omitempty"`   // of the bucket; empty: read-after-write
 	Mail       bool          `json:"mail,omitempty"`    // every node has a mail server
+	// ClockStart bounds the value at which a node's monotonic clock starts.
+	ClockStart time.Duration `json:"clockstart,omitempty"`
+	// StartTime bounds how long the start of a node takes.
+	StartTime time.Duration `json:"starttime,omitempty"`
+	// Webhook sends the event notifications of all buckets to a webhook.
+	Webhook bool `json:"webhook,omitempty"`
 	// MailFaults is the rate of faults in the requests of mail servers; see messages.Config.
 	MailFaults int `json:"mailfaults,omitempty"`
 	// Victims are the nodes that may lose data, or fail for good. Late operations go to the other nodes, and
@@ -102,6 +111,10 @@ func (p *Plan) world(o Options) (world.Options, error) {
 	w.Resting, w.Gateways, w.GC = c.Resting, c.Gateways, table.GC{
 		WriteMax: cmp.Or(c.Keep, time.Minute), ReadMax: readMax, Every: gcEvery}
 	w.PingEvery = pingEvery
+	w.Sched.ClockStartMax, w.StartTimeMax = c.ClockStart, c.StartTime
+	if len(p.Expiring) > 0 {
+		w.LifecycleDay = shortDay
+	}
 	if c.SSD {
 		w.Disk = disk.SSD()
 	}
@@ -159,6 +172,9 @@ func (p *Plan) Write(w io.Writer) error {
 	for _, op := range p.Versions {
 		line("version", op)
 	}
+	for _, op := range p.Expiring {
+		line("expiring", op)
+	}
 	for _, s := range p.Mail {
 		line("mail", s)
 	}
@@ -215,10 +231,11 @@ func (p *Plan) read(word, rest string) (err error) {
 		var e fault.Event
 		e, err = fault.Parse(rest)
 		p.Faults = append(p.Faults, e)
-	case "op", "late", "version":
+	case "op", "late", "version", "expiring":
 		var op workload.Op
 		err = strict(rest, &op)
-		list := map[string]*[]workload.Op{"op": &p.Ops, "late": &p.Late, "version": &p.Versions}[word]
+		list := map[string]*[]workload.Op{"op": &p.Ops, "late": &p.Late, "version": &p.Versions,
+			"expiring": &p.Expiring}[word]
 		*list = append(*list, op)
 	case "mail":
 		var s messages.Step
@@ -257,7 +274,7 @@ func objects(ops []workload.Op) workload.Plan {
 func (p *Plan) clone() *Plan {
 	q := *p
 	q.Faults, q.Ops, q.Late = slices.Clone(p.Faults), slices.Clone(p.Ops), slices.Clone(p.Late)
-	q.Versions, q.Mail = slices.Clone(p.Versions), slices.Clone(p.Mail)
+	q.Versions, q.Expiring, q.Mail = slices.Clone(p.Versions), slices.Clone(p.Expiring), slices.Clone(p.Mail)
 	q.Items, q.Config.Nodes = slices.Clone(p.Items), slices.Clone(p.Config.Nodes)
 	q.Config.Victims, q.Config.Gateways = slices.Clone(p.Config.Victims), slices.Clone(p.Config.Gateways)
 	return &q

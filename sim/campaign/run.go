@@ -69,9 +69,11 @@ type Options struct {
 	Versions bool
 	Locks    bool // as Versions; versions are locked, too
 	Mail     bool // only mail servers and their clients
-	Log      func(sched.Line)
-	Observe  func(net.Event) // sees every message
-	Window   [2]uint64       // events to record; see sched.Options
+	// Background adds a webhook and a bucket with lifecycle rules; by default only some seeds have them.
+	Background bool
+	Log        func(sched.Line)
+	Observe    func(net.Event) // sees every message
+	Window     [2]uint64       // events to record; see sched.Options
 }
 
 // Result is the outcome of a simulation.
@@ -111,6 +113,7 @@ func Seed(seed uint64, o Options) *Result { return Run(Draw(seed, o), o) }
 //  2. All faults heal except for the permanent ones. If the plan has victims, everything asked of the other
 //     nodes must succeed, and they must have every acknowledged write.
 //  3. All faults heal. The replicas must become equal, and everything is verified through every node.
+//     Background work must finish: expiration, garbage collection, notifications and retentions.
 //
 // The result is a pure function of the plan. Of the options, only those for recording are used.
 func Run(p *Plan, o Options) *Result {
@@ -146,6 +149,10 @@ type run struct {
 	since  int64 // event number at the start of the last phase
 
 	versionsKey bucket.Key // of the bucket with versions
+
+	expiringKey bucket.Key // of the bucket with lifecycle rules
+	expiring    check.VersionHistory
+	webhook     webhook
 }
 
 func (r *run) all() error {
@@ -165,6 +172,9 @@ func (r *run) all() error {
 	if err := r.versioned(); err != nil {
 		return fmt.Errorf("keep versions: %w", err)
 	}
+	if err := r.configureBackgroundWork(); err != nil {
+		return fmt.Errorf("configure lifecycle rules and notifications: %w", err)
+	}
 	r.begun = r.w.Sched.Now()
 	r.faults = fault.Start(r.w, r.plan.Faults)
 	err = r.w.Do(limit, r.work)
@@ -173,6 +183,7 @@ func (r *run) all() error {
 		return fmt.Errorf("workload: %w", err)
 	}
 	r.faults.Heal()
+	r.webhook.healed = true
 	if err := r.live(); err != nil {
 		return fmt.Errorf("without %v: %w", r.plan.Config.Victims, err)
 	}
@@ -286,6 +297,14 @@ func (r *run) work(context.Context) error {
 		}
 		return nil
 	})
+	if len(r.plan.Expiring) > 0 {
+		g.Go("expiring", func(context.Context) error {
+			c := r.expiringClients()
+			c.Until = r.begun + work
+			workload.RunVersions(c, &r.expiring, objects(r.plan.Expiring))
+			return nil
+		})
+	}
 	return g.Wait()
 }
 
@@ -347,7 +366,7 @@ func (r *run) waits() bool {
 	return false
 }
 
-// rest compares the replicas and verifies everything.
+// rest compares the replicas, verifies everything, and waits for the background work.
 func (r *run) rest() error {
 	differ, err := r.differ() // before the verification, whose reads repair rows
 	if err != nil {
@@ -368,7 +387,13 @@ func (r *run) rest() error {
 	if err != nil {
 		return err
 	}
-	return r.sound()
+	steps := []func() error{r.awaitExpiration, r.sound, r.awaitUsageAndEvents, r.awaitRetentions}
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // differ compares the replicas. Garbage collection goes on meanwhile, so a difference counts only if it is

@@ -54,7 +54,7 @@ func (p *Plan) size() int { return len(p.Faults) + p.operations() + len(p.Config
 
 // operations is the number of operations of all clients.
 func (p *Plan) operations() int {
-	return len(p.Ops) + len(p.Late) + len(p.Items) + len(p.Versions) + len(p.Mail)
+	return len(p.Ops) + len(p.Late) + len(p.Items) + len(p.Versions) + len(p.Expiring) + len(p.Mail)
 }
 
 // lines drops operations.
@@ -67,6 +67,8 @@ func (s *shrinker) lines() {
 	})
 	minimize(s, "operations on versions", s.best.Versions,
 		func(q *Plan, part []int) { q.Versions = pick(q.Versions, part) })
+	minimize(s, "operations under lifecycle rules", s.best.Expiring,
+		func(q *Plan, part []int) { q.Expiring = pick(q.Expiring, part) })
 	minimize(s, "mail steps", s.best.Mail, func(q *Plan, part []int) { q.Mail = pick(q.Mail, part) })
 	minimize(s, "late operations", s.best.Late, func(q *Plan, part []int) { q.Late = pick(q.Late, part) })
 	minimize(s, "operations", s.best.Ops, func(q *Plan, part []int) {
@@ -127,6 +129,7 @@ func (s *shrinker) config() {
 		func(c *Config) { c.Jitter = 0 }, func(c *Config) { c.Gateways = nil },
 		func(c *Config) { c.Level = "" }, func(c *Config) { c.Resting = false },
 		func(c *Config) { c.Keep = 0 }, func(c *Config) { c.MailFaults = 0 },
+		func(c *Config) { c.ClockStart, c.StartTime = 0, 0 }, func(c *Config) { c.Webhook = false },
 	} {
 		q := s.best.clone()
 		if f(&q.Config); !q.Config.equal(&s.best.Config) && s.fails(q) {

@@ -40,6 +40,8 @@ const LegalHold = "legal hold"
 type ListedVersion struct {
 	Key, Version   string
 	Latest, Marker bool
+	ETag           string // without quotes
+	Size           int64
 }
 
 // VersionHistory is a list of operations in order of their calls. The zero value is empty and ready.

@@ -154,6 +154,8 @@ func (r *versioned) do(op *Op) {
 			r.read(op, v)
 			r.head(&Op{ID: op.ID, Client: op.Client, Node: op.Node, Kind: Head, Key: v.key})
 		}
+	case BeginUpload:
+		r.ask(op, ask{method: http.MethodPost, key: op.Key, query: "uploads="})
 	case Delete:
 		r.write(op, check.VersionOp{Kind: check.Delete, Key: op.Key, Marker: true},
 			ask{method: http.MethodDelete, key: op.Key})
@@ -266,6 +268,8 @@ type versionPage struct {
 		XMLName        xml.Name
 		Key, VersionId string
 		IsLatest       bool
+		ETag           string
+		Size           int64
 	} `xml:",any"`
 }
 
@@ -274,7 +278,7 @@ func (p *versionPage) versions() (all []check.ListedVersion) {
 	for _, e := range p.Elements {
 		if marker := e.XMLName.Local == "DeleteMarker"; marker || e.XMLName.Local == "Version" {
 			all = append(all, check.ListedVersion{Key: e.Key, Version: e.VersionId, Latest: e.IsLatest,
-				Marker: marker})
+				Marker: marker, ETag: unquoted(e.ETag), Size: e.Size})
 		}
 	}
 	return all

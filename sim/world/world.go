@@ -15,6 +15,7 @@ import (
 	"granary/core/kv"
 	"granary/core/kv/memkv"
 	"granary/core/layout"
+	"granary/core/lifecycle"
 	"granary/core/membership"
 	"granary/core/node"
 	"granary/core/rpc"
@@ -48,6 +49,10 @@ type Options struct {
 	PingEvery time.Duration
 	// GC says when garbage is collected; zero: never.
 	GC table.GC
+	// StartTimeMax bounds the random time from the start of a process until it opens its node.
+	StartTimeMax time.Duration
+	// LifecycleDay is the day that lifecycle rules count in; zero: a calendar day.
+	LifecycleDay lifecycle.Day
 
 	wrap func(*sched.Env, kv.Store) kv.Store // lets a test stand between a node and its store
 }
@@ -156,6 +161,12 @@ func (w *World) Boot(m *Machine) {
 }
 
 func (w *World) open(m *Machine, env *sched.Env) (*node.Node, error) {
+	if most := w.opts.StartTimeMax; most > 0 {
+		delay := time.Duration(env.Rand("start").Int64N(int64(most)))
+		if err := env.Sleep(env.Background(), delay); err != nil {
+			return nil, err
+		}
+	}
 	transport, err := w.Net.NewTransport(env, m.Name, m.seed)
 	if err != nil {
 		return nil, err
@@ -181,7 +192,8 @@ func (w *World) open(m *Machine, env *sched.Env) (*node.Node, error) {
 		Spool:    m.Disk.Spool,
 		Identity: m.seed, Program: m.Program, Encrypted: m.Encrypted,
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg,
-		GC: w.opts.GC, RemoveDelay: w.opts.GC.Every, Outbound: w.Outside.Client(env),
+		LifecycleDay: w.opts.LifecycleDay,
+		GC:           w.opts.GC, RemoveDelay: w.opts.GC.Every, Outbound: w.Outside.Client(env),
 		RolledBack: func(error) { w.again(m, env) }, Restart: func() { w.again(m, env) }})
 }
 

@@ -53,6 +53,7 @@ type flags struct {
 	versions    bool
 	locks, mail bool
 	collect     bool
+	background  bool
 	always      string
 }
 
@@ -77,6 +78,7 @@ func parse() (f flags) {
 	flag.BoolVar(&f.items, "items", false, "only K2V clients, and more of them")
 	flag.BoolVar(&f.versions, "versions", false, "buckets keep versions")
 	flag.BoolVar(&f.locks, "locks", false, "buckets keep versions, and some are locked")
+	flag.BoolVar(&f.background, "background", false, "a webhook, and a bucket with lifecycle rules")
 	flag.BoolVar(&f.mail, "mail", false, "only mail servers and their clients")
 	flag.BoolVar(&f.resting, "resting", false, "no anti-entropy until all is healed")
 	flag.BoolVar(&f.collect, "collect", false, "collect tombstones soon")
@@ -87,7 +89,7 @@ func parse() (f flags) {
 
 func (f *flags) options() campaign.Options {
 	o := campaign.Options{Calm: f.calm, Items: f.items, Resting: f.resting, Collect: f.collect,
-		Versions: f.versions, Locks: f.locks, Mail: f.mail}
+		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background}
 	if f.mutant != "" {
 		o.Mutants = strings.Split(f.mutant, ",")
 	}

@@ -1,0 +1,143 @@
+package check
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"granary/core/bucket"
+	"granary/core/object"
+)
+
+// The faults of event notifications.
+const (
+	// Undelivered: the webhook has received no event for an acknowledged write.
+	Undelivered Fault = "change not delivered"
+	// MirrorDiffers: applying the events in the order of their sequencers does not yield the bucket.
+	MirrorDiffers Fault = "mirror differs from the bucket"
+	// PhantomVersion: an event names a version id that never existed; see [Phantoms].
+	PhantomVersion Fault = "event names a version that never existed"
+)
+
+// Event is a notification that a webhook has received: the creation or removal of an object or version.
+type Event struct {
+	Name      string // for example bucket.EventPut
+	Key       string
+	Version   string // empty in a bucket without versioning
+	ETag      string
+	Sequencer string
+}
+
+func (e Event) createsObject() bool { return strings.HasPrefix(e.Name, "ObjectCreated:") }
+
+// Delivered checks that there is an event for each acknowledged write of a history.
+func Delivered(c *Contents, events []Event, h *History) (all []Violation) {
+	for i, op := range h.Ops {
+		if !op.Kind.writes() || op.Outcome != OK {
+			continue
+		}
+		announces := func(e Event) bool {
+			return e.Key == op.Key && e.createsObject() == (op.Kind == Put) &&
+				(op.Kind == Delete || op.ETag == "" || e.ETag == op.ETag)
+		}
+		if !slices.ContainsFunc(events, announces) {
+			all = append(all, c.Violation(Undelivered, op.Key, "no event for #%d %v", i, op))
+		}
+	}
+	return all
+}
+
+// DeliveredVersions checks that there is an event for each acknowledged creation or deletion of a version.
+func DeliveredVersions(c *Contents, events []Event, h *VersionHistory) (all []Violation) {
+	for i, op := range h.Ops {
+		if !op.Kind.writes() || op.Outcome != OK {
+			continue
+		}
+		name := bucket.EventDeleted
+		if op.Kind == Put {
+			name = bucket.EventPut
+		} else if c.Versioned && !op.ByID {
+			name = bucket.EventMarker
+		}
+		announces := func(e Event) bool {
+			return e.Name == name && e.Key == op.Key && e.Version == op.Version
+		}
+		if !slices.ContainsFunc(events, announces) {
+			all = append(all, c.Violation(Undelivered, op.Key, "no %s of version %q for #%d", name,
+				op.Version, i))
+		}
+	}
+	return all
+}
+
+// Mirror applies events as the operator's guide advises: it keeps a sequencer for each version of each key,
+// and ignores events whose sequencer is not greater. The result must equal the bucket, and the current
+// version of each key must have the greatest sequencer. events are in the order of their arrival.
+func Mirror(c *Contents, events []Event) (all []Violation) {
+	mirror := map[string]Event{}
+	for _, e := range events {
+		name := versionName(e.Key, cmp.Or(e.Version, object.NullVersion))
+		if e.Sequencer > mirror[name].Sequencer {
+			mirror[name] = e
+		}
+	}
+	var current Event // a listing has the current version of each key first
+	for _, v := range c.Versions {
+		name := versionName(v.Key, v.Version)
+		e, ok := mirror[name]
+		delete(mirror, name)
+		if v.Latest {
+			current = e
+		}
+		switch {
+		case !ok:
+			all = append(all, c.Violation(MirrorDiffers, v.Key, "lists %+v, for which there is no event", v))
+		case v.Marker && e.Name != bucket.EventMarker, !v.Marker && (!e.createsObject() || e.ETag != v.ETag):
+			all = append(all, c.Violation(MirrorDiffers, v.Key, "lists %+v, and the last event is %+v", v, e))
+		case !v.Latest && current.Key == v.Key && e.Sequencer >= current.Sequencer:
+			all = append(all, c.Violation(MirrorDiffers, v.Key, "%+v is not before the current version's %+v",
+				e, current))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(mirror)) {
+		if e := mirror[name]; e.Name != bucket.EventDeleted {
+			all = append(all, c.Violation(MirrorDiffers, e.Key, "does not list %s, and the last event is %+v",
+				cmp.Or(e.Version, "the object"), e))
+		}
+	}
+	return all
+}
+
+// Phantoms checks that each version id in an event is still in the bucket, or was acknowledged to a client.
+// That holds for all real versions if only the clients of h delete versions, since they delete no others.
+//
+// The operator's guide makes one exception: a write may be retried under another id after the first one was
+// announced. The first id must then have a deletion event, and the same write a later event under a real id.
+func Phantoms(c *Contents, events []Event, h *VersionHistory) (all []Violation) {
+	known := map[string]bool{}
+	for _, v := range c.Versions {
+		known[versionName(v.Key, v.Version)] = true
+	}
+	for _, op := range h.Ops {
+		if op.Kind.writes() && op.Outcome == OK {
+			known[versionName(op.Key, op.Version)] = true
+		}
+	}
+	for _, e := range events {
+		if e.Version == "" || known[versionName(e.Key, e.Version)] {
+			continue
+		}
+		retracts := func(o Event) bool {
+			return o.Key == e.Key && o.Version == e.Version && o.Name == bucket.EventDeleted
+		}
+		retries := func(o Event) bool { // a retraction does not say what was written
+			return o.Key == e.Key && known[versionName(o.Key, o.Version)] && o.Sequencer > e.Sequencer &&
+				(retracts(e) || o.Name == e.Name && o.ETag == e.ETag)
+		}
+		if !slices.ContainsFunc(events, retracts) || !slices.ContainsFunc(events, retries) {
+			all = append(all, c.Violation(PhantomVersion, e.Key, "%+v", e))
+		}
+	}
+	return all
+}

@@ -1,0 +1,80 @@
+package check
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"granary/core/object"
+)
+
+// The faults of a healed cluster that has had time to finish its background work.
+const (
+	// StillRetained: a version cannot be deleted although its retention date has passed.
+	StillRetained Fault = "retention does not end"
+	// NotExpired: a version or an upload is still stored although a lifecycle rule has expired it.
+	NotExpired Fault = "expired object stays"
+	// WrongUsage: the reported usage of a bucket differs from a recount of its listings.
+	WrongUsage Fault = "usage differs from a recount"
+)
+
+// Contents is the state of a bucket according to its listings.
+type Contents struct {
+	Bucket    string
+	Versioned bool
+	// Versions includes delete markers. A bucket without versioning has one entry for each object.
+	Versions []ListedVersion
+	// Uploads has the key of each multipart upload in progress.
+	Uploads []string
+}
+
+// Violation returns a violation that concerns a key of the bucket, or the whole bucket if key is empty.
+func (c *Contents) Violation(f Fault, key, format string, args ...any) Violation {
+	return Violation{Fault: f, Key: key, Op: -1, By: -1,
+		Text: fmt.Sprintf("bucket %s: ", c.Bucket) + fmt.Sprintf(format, args...)}
+}
+
+// Expired checks a bucket whose lifecycle rules expire everything under a prefix. Nothing may be left there,
+// and every other key with an acknowledged write must still exist. Clients must not delete those keys.
+func Expired(c *Contents, prefix string, h *VersionHistory) (all []Violation) {
+	for _, v := range c.Versions {
+		if strings.HasPrefix(v.Key, prefix) {
+			all = append(all, c.Violation(NotExpired, v.Key, "still lists %+v", v))
+		}
+	}
+	for _, key := range c.Uploads {
+		if strings.HasPrefix(key, prefix) {
+			all = append(all, c.Violation(NotExpired, key, "still lists an upload"))
+		}
+	}
+	for i, op := range h.Ops {
+		if op.Kind != Put || op.Outcome != OK || strings.HasPrefix(op.Key, prefix) {
+			continue
+		}
+		current := func(v ListedVersion) bool { return v.Key == op.Key && v.Latest && !v.Marker }
+		if !slices.ContainsFunc(c.Versions, current) {
+			all = append(all, c.Violation(Lost, op.Key, "no rule matches the key of #%d, yet it is gone", i))
+		}
+	}
+	return all
+}
+
+// Usage compares the usage that the store reports for a bucket with a recount of its listings. [Leaks] only
+// compares each replica's counters with its own rows, which misses rows that contradict each other.
+func Usage(c *Contents, reported object.Usage) []Violation {
+	type counts struct{ objects, versions, bytes, uploads int64 }
+	want := counts{uploads: int64(len(c.Uploads))}
+	for _, v := range c.Versions {
+		want.bytes += v.Size
+		if v.Latest && !v.Marker {
+			want.objects++
+		}
+		if c.Versioned {
+			want.versions++
+		}
+	}
+	if got := (counts{reported.Objects, reported.Versions, reported.Bytes, reported.Uploads}); got != want {
+		return []Violation{c.Violation(WrongUsage, "", "reports %+v, and lists %+v", got, want)}
+	}
+	return nil
+}

@@ -1,0 +1,102 @@
+package workload
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"time"
+
+	"granary/core/auth"
+	"granary/sim/check"
+)
+
+// BeginUpload creates a multipart upload, and never completes or aborts it.
+const BeginUpload Kind = "begin-upload"
+
+// ExpiringPrefix begins the keys of [Expiring] that a lifecycle rule must expire.
+const ExpiringPrefix = "tmp/"
+
+// Expiring draws operations for a bucket with lifecycle rules, to be run by [RunVersions]. Keys outside
+// ExpiringPrefix are never deleted. The ids of the operations begin with first.
+func Expiring(r *rand.Rand, nodes int, span time.Duration, first uint64) (ops []Op) {
+	const clients, count = 2, 16
+	kinds := []Kind{Put, Put, Put, Put, Create, Delete, BeginUpload}
+	for i := range count {
+		op := Op{ID: first + uint64(i), Client: i % clients, Node: r.IntN(nodes), Signed: "hash",
+			Kind: kinds[r.IntN(len(kinds))], Key: fmt.Sprint(ExpiringPrefix, r.IntN(6)),
+			Pause: time.Duration(r.Int64N(2 * int64(span) * clients / count)), Size: 16 + r.Int64N(200)}
+		if op.Kind == Put && r.IntN(4) == 0 {
+			op.Key = fmt.Sprint("keep/", r.IntN(2))
+		}
+		if r.IntN(8) == 0 {
+			op.Size += 40_000 // stored in a block
+		}
+		ops = append(ops, op)
+	}
+	return ops
+}
+
+// Inspector examines a bucket of a healed cluster. Its requests are not part of any history. Its methods must
+// be called from a task of Config.Env.
+type Inspector struct{ r *runner }
+
+// NewInspector returns an inspector of c.Bucket.
+func NewInspector(c Config) Inspector { return Inspector{newRunner(c)} }
+
+// request sends a request, and returns an error unless it succeeds.
+func (in Inspector) request(a ask) (answer, error) {
+	ans := in.r.ask(&Op{}, a)
+	if ans.outcome != check.OK {
+		return ans, fmt.Errorf("%s /%s/%s?%s: %s %s", a.method, in.r.c.Bucket, a.key, a.query, ans.name,
+			ans.document)
+	}
+	return ans, nil
+}
+
+// Contents lists the versions and uploads of the bucket. It does not set Versioned.
+func (in Inspector) Contents() (*check.Contents, error) {
+	lister := &versioned{runner: in.r, h: &check.VersionHistory{}}
+	lister.list(&Op{Kind: List, Max: 1000})
+	listing := lister.h.Ops[0]
+	if listing.Outcome != check.OK {
+		return nil, fmt.Errorf("list the versions of bucket %s: %s", in.r.c.Bucket, listing.Note)
+	}
+	ans, err := in.request(ask{method: http.MethodGet, query: "uploads="})
+	if err != nil {
+		return nil, err
+	}
+	var uploads struct {
+		IsTruncated bool
+		Keys        []string `xml:"Upload>Key"`
+	}
+	if !decode(ans.document, &uploads) || uploads.IsTruncated {
+		return nil, fmt.Errorf("the uploads of bucket %s are not one page: %.200s", in.r.c.Bucket,
+			ans.document)
+	}
+	return &check.Contents{Bucket: in.r.c.Bucket, Versions: listing.Listed, Uploads: uploads.Keys}, nil
+}
+
+// ReleaseHold removes the legal hold of a version, if it has one. It returns the version's retention date,
+// which is zero if it has no retention.
+func (in Inspector) ReleaseHold(v check.ListedVersion) (retainUntil time.Time, err error) {
+	id := "versionId=" + auth.EscapeQuery(v.Version)
+	ans, err := in.request(ask{method: http.MethodHead, key: v.Key, query: id})
+	if err != nil {
+		return time.Time{}, err
+	}
+	if ans.Header.Get("X-Amz-Object-Lock-Legal-Hold") == "ON" {
+		_, err = in.request(ask{method: http.MethodPut, key: v.Key, query: "legal-hold=&" + id}.
+			text("<LegalHold><Status>OFF</Status></LegalHold>"))
+	}
+	if date := ans.Header.Get("X-Amz-Object-Lock-Retain-Until-Date"); date != "" && err == nil {
+		return time.Parse(time.RFC3339, date)
+	}
+	return time.Time{}, err
+}
+
+// DeleteVersion deletes a version by its id, without bypassing a retention.
+func (in Inspector) DeleteVersion(v check.ListedVersion) error {
+	_, err := in.request(ask{method: http.MethodDelete, key: v.Key,
+		query: "versionId=" + auth.EscapeQuery(v.Version)})
+	return err
+}
