@@ -232,7 +232,7 @@ func (s *Store) deleteQueue(limit int) (page []deleteEntry, next time.Duration, 
 		r.Ascend(keyDelete, kv.PrefixEnd(keyDelete), func(k, _ []byte) bool {
 			due := int64(binary.BigEndian.Uint64(k[len(keyDelete):]))
 			if due > now {
-				next = min(next, time.UnixMilli(due).Sub(time.UnixMilli(now)))
+				next = min(next, time.UnixMilli(due).UTC().Sub(time.UnixMilli(now).UTC()))
 				return false
 			}
 			page = append(page, deleteEntry{bytes.Clone(k), Hash(k[len(keyDelete)+8:])})

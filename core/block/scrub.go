@@ -181,7 +181,7 @@ func (c *scrub) next(ctx context.Context) (rest time.Duration, err error) {
 	going := c.state.Now.Ended == 0 && c.state.Now.Began != 0
 	changed := !slices.Equal(used, c.state.Used)
 	asked, new := c.asked, c.state.Now.Began == 0
-	due := time.UnixMilli(c.state.Last.Began).Add(scrubEvery).Sub(time.UnixMilli(now))
+	due := time.UnixMilli(c.state.Last.Began).UTC().Add(scrubEvery).Sub(time.UnixMilli(now).UTC())
 	c.lock.Unlock()
 	switch {
 	case new && !asked && c.state.Last.Began == 0:

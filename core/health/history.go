@@ -36,7 +36,7 @@ type history []sample
 // migration has moved is no growth.
 func (h history) with(now sample) history {
 	return append(slices.DeleteFunc(h, func(s sample) bool {
-		age := time.Unix(now.Time, 0).Sub(time.Unix(s.Time, 0))
+		age := time.Unix(now.Time, 0).UTC().Sub(time.Unix(s.Time, 0).UTC())
 		return age > historyFor || age < sampleEvery/2 || s.Layout != now.Layout
 	}), now)
 }

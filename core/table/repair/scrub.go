@@ -84,7 +84,7 @@ func (c *scrub) step(ctx context.Context) (rest time.Duration, err error) {
 	}
 	c.started = true
 	now := c.r.env.Wall().UnixMilli()
-	due := time.UnixMilli(state.Began).Add(scrubEvery).Sub(time.UnixMilli(now))
+	due := time.UnixMilli(state.Began).UTC().Add(scrubEvery).Sub(time.UnixMilli(now).UTC())
 	switch asked := c.takeRequest(); {
 	case asked || state.Began != 0 && len(state.Next) == 0 && due <= 0:
 		c.shown = false
