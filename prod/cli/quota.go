@@ -25,7 +25,12 @@ func (a *app) usage(u *admin.Usage, why string) {
 	if u.Items > 0 {
 		a.printf("K2V      %s, %s\n", plural(int(u.Items), "item"), approx(u.ItemBytes))
 	}
-	if u.MetadataBytes > 0 {
+}
+
+// printBucketUsage is usage for one bucket. It adds what counts against quotas.
+func (a *app) printBucketUsage(b admin.Bucket) {
+	a.usage(b.Usage, b.UsageError)
+	if u := b.Usage; u != nil && u.MetadataBytes > 0 {
 		a.printf("charged  %s against quotas, including %s of metadata\n", approx(u.ChargedBytes),
 			approx(u.MetadataBytes))
 	}
@@ -73,7 +78,7 @@ func (c bucketQuotaCmd) Run(a *app) error {
 		return err
 	}
 	return a.print(b, func() {
-		a.usage(b.Usage, b.UsageError)
+		a.printBucketUsage(b)
 		a.quota(b.Quota)
 		if b.Quota == (admin.Quota{}) {
 			a.printf("quota    none\n")

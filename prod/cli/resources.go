@@ -116,7 +116,7 @@ func (c bucketInfoCmd) Run(a *app) error {
 func (a *app) bucket(b admin.Bucket) {
 	a.printf("bucket   %s\nid       %s\nowner    %s\ncreated  %s\nreads    %s\n", b.Name, b.ID, b.Owner,
 		day(b.Created), b.Consistency)
-	a.usage(b.Usage, b.UsageError)
+	a.printBucketUsage(b)
 	a.quota(b.Quota)
 	a.printBucketLock(b)
 	if s := b.ReadThrough; s != nil {
