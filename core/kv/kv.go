@@ -1,7 +1,7 @@
 // Package kv is the ordered transactional store of a node's metadata. It defines the interface that all
 // engines implement. Package memkv is an engine in memory that can crash like a real one. Package kvtest is
 // the suite that every engine passes. Package group is the group commit that engines share, and overlay has
-// the writes of an uncommitted transaction.
+// the writes of an uncommitted transaction. Package keysum detects damaged keys.
 //
 // Keys and values are byte strings, ordered by the bytes of the key. One key space holds all metadata of a
 // node. Callers divide it by prefixes.

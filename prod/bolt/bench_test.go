@@ -201,3 +201,33 @@ func BenchmarkOpen(b *testing.B) {
 		}
 	})
 }
+
+// BenchmarkLookup reads present and absent keys that are in the file, and none in the layers above it.
+func BenchmarkLookup(b *testing.B) {
+	s, _ := open(b, filepath.Join(b.TempDir(), "kv"), fast())
+	fill(b, s, rows, randomKey)
+	if err := (*engine)(s).flush(); err != nil {
+		b.Fatal(err)
+	}
+	for first, name := range []string{"hit", "miss"} {
+		keys := make([][]byte, 4096)
+		for i := range keys {
+			keys[i] = randomKey(first*2*rows + i*17)
+		}
+		b.Run(name, func(b *testing.B) {
+			before := used(b)
+			for i := 0; b.Loop(); i++ {
+				err := s.View(func(r kv.Reader) error {
+					if found := r.Get(keys[i%len(keys)]) != nil; found != (name == "hit") {
+						b.Errorf("key %d found: %v", i, found)
+					}
+					return nil
+				})
+				if err != nil {
+					b.Fatal(err)
+				}
+			}
+			b.ReportMetric((used(b).cpuMicros-before.cpuMicros)*1000/float64(b.N), "cpu-ns/op")
+		})
+	}
+}

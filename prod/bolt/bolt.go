@@ -17,6 +17,7 @@ import (
 
 	"granary/core/kv"
 	"granary/core/kv/group"
+	"granary/core/kv/keysum"
 	"granary/core/rt"
 	"granary/prod/durable"
 	"granary/prod/encryption"
@@ -34,6 +35,9 @@ type Options struct {
 	// CheckpointBytes is the size of the writes, in memory, at which they are moved from the log into the
 	// file. While that happens as many again may come. More means fewer bytes written for each.
 	CheckpointBytes int64
+	// VerifyBytes is the file size up to which Open verifies all keys and pages. A larger file is verified
+	// only after a transaction has met damage in it.
+	VerifyBytes int64
 	// Encryption encrypts the values, but not the keys of the records. nil: nothing is encrypted. A file is
 	// read as it was written: with the same one, or without any.
 	Encryption *encryption.Key
@@ -46,7 +50,8 @@ type Options struct {
 
 // DefaultOptions returns what a daemon should use.
 func DefaultOptions() Options {
-	return Options{Fsync: true, FillPercent: 80, CheckpointBytes: 6 << 20, LockTimeout: time.Second}
+	return Options{Fsync: true, FillPercent: 80, CheckpointBytes: 6 << 20, VerifyBytes: 64 << 20,
+		LockTimeout: time.Second}
 }
 
 // mapBytes is the address space reserved for the file, which costs no memory; four times the size of a large
@@ -68,8 +73,19 @@ func (o Options) Validate() error {
 // valueKey returns the key of the values, nil if they are stored plain.
 func (o Options) valueKey() *encryption.Key { return o.Encryption.For("metadata") }
 
-// bucketName is the one bucket in the file.
-var bucketName = []byte("kv")
+// bucketName is the bucket with the records. Their values have the form of package keysum.
+var bucketName = []byte("records")
+
+// openBucket returns the bucket with the records.
+func openBucket(tx *bbolt.Tx) (*bbolt.Bucket, error) {
+	if bucket := tx.Bucket(bucketName); bucket != nil {
+		return bucket, nil
+	}
+	if tx.Bucket([]byte("kv")) != nil {
+		return nil, errors.New("the file has an older format, without checksums of its keys")
+	}
+	return nil, damaged("the bucket is missing")
+}
 
 // Store implements kv.Store.
 type Store struct {
@@ -96,7 +112,7 @@ type Store struct {
 // Open opens the store in the file at path, and the log beside it. It creates missing files.
 //
 // Errors: kv.ErrFailed if a file is damaged; an error that says so if another process uses them. Cost: some
-// syncs; after a crash also the writes of the last minute, 12 MiB at most.
+// syncs; after a crash also the writes of the last minute, 12 MiB at most; see Options.VerifyBytes.
 func Open(env rt.Env, path string, opts Options) (*Store, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, err
@@ -104,14 +120,22 @@ func Open(env rt.Env, path string, opts Options) (*Store, error) {
 	s := &Store{env: env, opts: opts, key: opts.valueKey(), running: rt.NewGroup(env, env.Background()),
 		batch: batchFirst}
 	if err := s.openFile(path); err != nil {
+		s.markIfDamaged(path, err)
 		return nil, fmt.Errorf("kv: open %s: %w", path, err)
 	}
-	s.commits = group.New(env, (*engine)(s), opts.Failed)
+	s.commits = group.New(env, (*engine)(s), func(err error) {
+		if s.markIfDamaged(path, err); opts.Failed != nil {
+			opts.Failed(err)
+		}
+	})
 	return s, nil
 }
 
 func (s *Store) openFile(path string) (err error) {
 	size, err := fileSize(path)
+	if err == nil {
+		err = s.verifyFile(path, size)
+	}
 	if err != nil {
 		return err
 	}
@@ -151,8 +175,11 @@ func (s *Store) create(path string) error {
 	fresh := false
 	err := s.db.View(func(tx *bbolt.Tx) error {
 		first, _ := tx.Cursor().First()
-		fresh = first == nil
-		return nil
+		if fresh = first == nil; fresh {
+			return nil
+		}
+		_, err := openBucket(tx)
+		return err
 	})
 	if err != nil || !fresh {
 		return err
@@ -179,9 +206,17 @@ func openError(err error) error {
 	return err
 }
 
-// damaged turns a panic of bbolt, or of a read of the mapped file, into an error.
+// errDamaged is the kind of all errors that damaged returns.
+var errDamaged = fmt.Errorf("%w: the file is damaged", kv.ErrFailed)
+
+// damaged turns a fault of the file into an error: a panic of bbolt or of a read of the mapped file, or the
+// result of a check.
 func damaged(v any) error {
-	return fmt.Errorf("%w: the file is damaged: %v: keep it, the node must sync again", kv.ErrFailed, v)
+	if err, ok := v.(error); ok && errors.Is(err, keysum.ErrDamaged) {
+		return fmt.Errorf("%w: %w: a start corrects single bits; if it fails, the node must sync again",
+			errDamaged, err)
+	}
+	return fmt.Errorf("%w: %v: keep it, the node must sync again", errDamaged, v)
 }
 
 // View implements kv.Store.

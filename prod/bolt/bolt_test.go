@@ -333,7 +333,7 @@ func TestDamageMet(t *testing.T) {
 		for useName, use := range uses {
 			t.Run(damageName+" "+useName, func(t *testing.T) {
 				told := 0
-				opts := fast()
+				opts := lazy()
 				opts.Failed = func(error) { told++ }
 				s, _ := open(t, damage(t, f), opts)
 				for range 2 {

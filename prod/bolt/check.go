@@ -1,7 +1,6 @@
 package bolt
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -44,15 +43,13 @@ func Check(path string, opts Options, visit func(kv.Reader) error) (Report, erro
 			return err
 		}
 		return db.View(func(tx *bbolt.Tx) error {
-			bucket := tx.Bucket(bucketName)
-			if bucket == nil {
-				return damaged("the bucket is missing")
+			bucket, err := openBucket(tx)
+			if err != nil {
+				return err
 			}
 			stored := log.Over(&reader{bucket: bucket})
 			// The walk comes first: it survives damage that would crash bbolt's own check.
-			if err := walk(stored, &report); err != nil {
-				return err
-			}
+			walk(stored, &report)
 			if err := checkPages(tx); err != nil || visit == nil {
 				return err
 			}
@@ -93,26 +90,19 @@ func withReadOnly(path string, lockTimeout time.Duration, f func(db *bbolt.DB) e
 	return f(db)
 }
 
-// walk visits every pair and compares each key with the one before.
-func walk(stored kv.Reader, report *Report) (err error) {
-	var prev []byte
+// walk visits every pair. The reader verifies the keys and their order, and panics at damage.
+func walk(stored kv.Reader, report *Report) {
 	var sum byte
 	stored.Ascend(nil, nil, func(k, v []byte) bool {
-		if report.Keys > 0 && bytes.Compare(prev, k) >= 0 {
-			err = damaged(fmt.Sprintf("key %x comes after %x", k, prev))
-			return false
-		}
 		if len(v) > 0 {
 			sum += v[0] + v[len(v)-1] // both ends lie inside the file, or this faults
 		}
-		prev = k
 		report.Keys++
 		report.KeyBytes += int64(len(k))
 		report.ValueBytes += int64(len(v))
 		return true
 	})
 	_ = sum
-	return err
 }
 
 // Files returns the paths of all files that a store at path may have: its own, then those of the log.

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"granary/core/kv"
+	"granary/core/kv/keysum"
 	"granary/core/kv/overlay"
 	"granary/prod/point"
 )
@@ -25,7 +26,11 @@ func (e *engine) View(f func(kv.Reader) error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r.inside { // bbolt panicked, or the mapped file could not be read
-			err = damaged(recover())
+			cause := recover() // nil if the committer has recovered already
+			if r.damage != nil {
+				cause = r.damage
+			}
+			err = damaged(cause)
 			e.commits.Fail(err)
 		}
 		r.bucket = nil
@@ -109,11 +114,16 @@ func (e *engine) write(writes []overlay.Write, budget int64, at position) (n int
 func (e *engine) putSome(tx *bbolt.Tx, writes []overlay.Write, budget int64) (n int, err error) {
 	bucket, page := tx.Bucket(bucketName), int64(e.db.Info().PageSize)
 	bucket.FillPercent = float64(e.opts.FillPercent) / 100
+	cursor := bucket.Cursor()
 	for i, w := range writes {
+		// A damaged key would misdirect the write, and the misplaced record would hide the damage from reads.
+		if _, err := keysum.Get(cursor, w.Key); err != nil {
+			return i, damaged(err)
+		}
 		if w.Value == nil {
 			err = bucket.Delete(w.Key)
 		} else {
-			err = bucket.Put(w.Key, w.Value)
+			err = bucket.Put(w.Key, keysum.Seal(w.Key, w.Value))
 		}
 		budget -= int64(len(w.Key) + len(w.Value))
 		if stats := tx.Stats(); err != nil || stats.GetNodeCount()*page >= budget {
@@ -129,64 +139,49 @@ func abandon(tx *bbolt.Tx) {
 	tx.Rollback()
 }
 
-// reader reads the stored values of a snapshot of the file. inside is true while bbolt runs: a panic then is
-// bbolt's.
+// reader reads the stored values of a snapshot of the file, and verifies their keys. inside is true while
+// bbolt runs: a panic then is bbolt's. A damaged key ends the transaction's function in the same way.
 type reader struct {
 	bucket *bbolt.Bucket
 	inside bool
+	damage error // of a key
 }
 
 // Get implements kv.Reader.
 func (r *reader) Get(key []byte) []byte {
 	r.enter()
-	v := r.bucket.Get(key)
-	r.inside = false
+	v, err := keysum.Get(r.bucket.Cursor(), key)
+	r.leave(err)
 	return v
 }
 
 // Ascend implements kv.Reader.
 func (r *reader) Ascend(start, end []byte, f func(key, value []byte) bool) {
 	r.enter()
-	c := r.bucket.Cursor()
-	k, v := c.Seek(start)
-	for k != nil && (end == nil || less(k, end)) {
-		r.inside = false
-		if !f(k, v) {
-			return
-		}
-		r.enter()
-		k, v = c.Next()
-	}
-	r.inside = false
+	r.leave(keysum.Ascend(r.bucket.Cursor(), start, end, func(k, v []byte) bool { return r.yield(f, k, v) }))
 }
 
 // Descend implements kv.Reader.
 func (r *reader) Descend(start, end []byte, f func(key, value []byte) bool) {
 	r.enter()
-	c := r.bucket.Cursor()
-	k, v := last(c, end)
-	for k != nil && !less(k, start) {
-		r.inside = false
-		if !f(k, v) {
-			return
-		}
-		r.enter()
-		k, v = c.Prev()
+	r.leave(keysum.Descend(r.bucket.Cursor(), start, end, func(k, v []byte) bool { return r.yield(f, k, v) }))
+}
+
+// yield calls the caller's function in the middle of a scan.
+func (r *reader) yield(f func(key, value []byte) bool, key, value []byte) bool {
+	r.inside = false
+	more := f(key, value)
+	r.enter()
+	return more
+}
+
+func (r *reader) leave(damage error) {
+	if damage != nil {
+		r.damage = damage
+		panic(damage)
 	}
 	r.inside = false
 }
-
-// last moves c to the greatest key below end.
-func last(c *bbolt.Cursor, end []byte) (k, v []byte) {
-	if end != nil {
-		if k, _ := c.Seek(end); k != nil {
-			return c.Prev()
-		}
-	}
-	return c.Last()
-}
-
-func less(a, b []byte) bool { return string(a) < string(b) }
 
 func (r *reader) enter() {
 	if r.bucket == nil {

@@ -212,8 +212,12 @@ func (in *Injector) strike(a *active) {
 		}
 	case RowRot:
 		r := in.draw(a)
-		for range a.Amount {
-			m.RotRow(r)
+		for i := range a.Amount {
+			if i < valueFlipsMax {
+				m.RotRow(r)
+			} else {
+				m.RotRowKey(r)
+			}
 		}
 	case LostBlocks:
 		in.w.Kill(m)

@@ -108,8 +108,8 @@ var kinds = []Info{
 	{Kind: Misdirect, Text: "a page of the next {} writes lands in another file", amount: number, most: 3,
 		Harm: true},
 	{Kind: LostBlocks, Text: "a machine loses its blocks, and its node is restarted", Harm: true},
-	{Kind: RowRot, Text: "a bit flips in {} rows of a machine's store", amount: number, most: 5,
-		Harm: true},
+	{Kind: RowRot, Text: "a bit flips in {} rows of a machine's store, from the sixth on in the key",
+		amount: number, most: valueFlipsMax + 3, Harm: true},
 	{Kind: LostStore, Text: "a machine loses its metadata and its blocks, and joins again at the end; " +
 		"unless another machine that lost its store has not caught up", Harm: true},
 	{Kind: SetBack, Text: "a machine is restored at the end from an image of the beginning, as soon as " +
@@ -143,3 +143,7 @@ func (k Kind) info() (Info, bool) {
 	}
 	return kinds[i], true
 }
+
+// valueFlipsMax is how many bits of one RowRot flip in values. Further ones flip in keys. A damaged key
+// restarts the node, so a plan can shrink to one without that.
+const valueFlipsMax = 5

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"granary/core/kv/keysum"
 	"granary/core/kv/memkv"
 	"granary/core/membership"
 	"granary/core/node"
@@ -93,6 +94,21 @@ func (m *Machine) FailSync(on bool) {
 // RotRow flips one bit of a row in the machine's store. It reports false if there is no row.
 func (m *Machine) RotRow(r *rand.Rand) bool {
 	return m.kv.FlipBitFrom([]byte{rowkey.First}, r.Uint64)
+}
+
+// RotRowKey flips one bit in the key of a row in the machine's store. It reports false if there is no row.
+func (m *Machine) RotRowKey(r *rand.Rand) bool {
+	return m.kv.FlipKeyBitFrom([]byte{rowkey.First}, r.Uint64)
+}
+
+// storeFailed ends a node whose store has failed. As in production, its supervisor restarts it only after a
+// damaged key, which the start corrects.
+func (w *World) storeFailed(m *Machine, env *sched.Env, err error) {
+	if errors.Is(err, keysum.ErrDamaged) {
+		w.again(m, env)
+	} else {
+		w.Kill(m)
+	}
 }
 
 // LoseBlocks empties the machine's disk. Its node must be down, or stopping.

@@ -178,7 +178,7 @@ func (w *World) open(m *Machine, env *sched.Env) (*node.Node, error) {
 	var store kv.Store = memkv.Open(env, m.kv, memkv.Options{
 		Latency: func(int, int64) time.Duration { return w.opts.Commit + m.SyncDelay },
 		Sync:    func() error { return m.sync },
-		Failed:  func(error) { w.Kill(m) },
+		Failed:  func(err error) { w.storeFailed(m, env, err) },
 	})
 	if w.opts.wrap != nil {
 		store = w.opts.wrap(env, store)

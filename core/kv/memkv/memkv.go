@@ -15,6 +15,7 @@ package memkv
 import (
 	"bytes"
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 
 	"granary/core/kv"
 	"granary/core/kv/group"
+	"granary/core/kv/keysum"
 	"granary/core/kv/overlay"
 	"granary/core/rt"
 )
@@ -48,6 +50,8 @@ type Image struct {
 	durable  state
 	inFlight state // of the commit in progress; its tree is nil if there is none
 	owner    *Store
+	// flippedKeys has the keys that records show instead of their own; see FlipKeyBitFrom.
+	flippedKeys map[*pair][]byte
 }
 
 // NewImage returns an empty image.
@@ -71,6 +75,22 @@ func (m *Image) FlipBit(draw func() uint64) bool {
 
 // FlipBitFrom is FlipBit among the records with keys >= from.
 func (m *Image) FlipBitFrom(from []byte, draw func() uint64) bool {
+	p := m.pick(from, draw)
+	if p == nil || len(p.value) == 0 {
+		return false
+	}
+	flipped := &pair{key: p.key, value: flipBit(p.value, draw)}
+	m.durable.tree.Set(flipped)
+	if next := m.inFlight.tree; next != nil {
+		if q, ok := next.Get(p); ok && q == p { // the commit in progress does not change the record
+			next.Set(flipped)
+		}
+	}
+	return true
+}
+
+// pick returns the record that draw chooses among those with keys >= from; nil if there is none.
+func (m *Image) pick(from []byte, draw func() uint64) *pair {
 	n, below := m.durable.tree.Len(), 0
 	m.durable.tree.Scan(func(p *pair) bool {
 		if bytes.Compare(p.key, from) < 0 {
@@ -80,23 +100,18 @@ func (m *Image) FlipBitFrom(from []byte, draw func() uint64) bool {
 		return false
 	})
 	if n == below {
-		return false
+		return nil
 	}
 	p, _ := m.durable.tree.GetAt(below + int(draw()%uint64(n-below)))
-	if len(p.value) == 0 {
-		return false
-	}
-	value := bytes.Clone(p.value)
-	bit := draw() % uint64(8*len(value))
-	value[bit/8] ^= 1 << (bit % 8)
-	flipped := &pair{key: p.key, value: value}
-	m.durable.tree.Set(flipped)
-	if next := m.inFlight.tree; next != nil {
-		if q, ok := next.Get(p); ok && q == p { // the commit in progress does not change the record
-			next.Set(flipped)
-		}
-	}
-	return true
+	return p
+}
+
+// flipBit returns a copy of b in which the bit that draw chooses is flipped.
+func flipBit(b []byte, draw func() uint64) []byte {
+	b = bytes.Clone(b)
+	bit := draw() % uint64(8*len(b))
+	b[bit/8] ^= 1 << (bit % 8)
+	return b
 }
 
 // Options configure a store. The zero value commits at once and never fails.
@@ -132,6 +147,7 @@ func Open(env rt.Env, image *Image, opts Options) *Store {
 		}
 		image.inFlight = state{}
 	}
+	image.flippedKeys = nil // as the engine of production corrects them
 	s := &Store{env: env, image: image, opts: opts, tx: env.NewLock(), visible: image.durable}
 	image.owner = s
 	s.size.Store(s.visible.bytes)
@@ -172,11 +188,23 @@ type engine Store
 
 // View implements group.Engine.
 func (s *engine) View(f func(kv.Reader) error) error {
+	err := s.view(f)
+	if errors.Is(err, keysum.ErrDamaged) {
+		s.env.Sometimes("kv: a transaction met a damaged key", true)
+		s.commits.Fail(err)
+	}
+	return err
+}
+
+func (s *engine) view(f func(kv.Reader) error) error {
 	scribble := s.env.Buggify("kv: scribble over what a transaction read", 0.1)
 	s.tx.Lock()
 	defer s.tx.Unlock()
 	r := &reader{tree: s.visible.tree, scribble: scribble}
 	defer r.end()
+	if flipped := s.image.flippedKeys; flipped != nil {
+		return viewVerified(r, flipped, f)
+	}
 	return f(r)
 }
 
