@@ -233,17 +233,24 @@ func (c *Cluster) guardOf(cache *derived) migration.Guard {
 	return g
 }
 
-// verifyWithWitnesses starts exchanges with all witnesses that have not confirmed the store yet, if it is
-// unverified.
+// verifyWithWitnesses starts exchanges with the witnesses that have not confirmed the store yet: with all
+// while it is unverified, and afterwards with each as soon as it is connected.
 func (c *Cluster) verifyWithWitnesses() {
 	c.lock.Lock()
-	unverified, compared := c.incarnations.unverified, c.incarnations.compared
-	var peers []rt.NodeID
-	for _, id := range c.doc.witnesses(c.env.Self()) {
-		if unverified && !compared[id] {
-			peers = append(peers, id)
-		}
-	}
+	unverified := c.incarnations.unverified
 	c.lock.Unlock()
-	c.exchangeWith(peers, false)
+	c.exchangeWith(slices.DeleteFunc(c.pendingWitnesses(),
+		func(id rt.NodeID) bool { return !unverified && !c.reaches(id) }), false)
+}
+
+// pendingWitnesses returns the witnesses that have not confirmed the store since the node started. A store
+// that was not yet a member's then has no past to roll back to.
+func (c *Cluster) pendingWitnesses() []rt.NodeID {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	l := &c.incarnations
+	if !l.unverified && (l.is == nil || !l.known) {
+		return nil
+	}
+	return slices.DeleteFunc(c.doc.witnesses(c.env.Self()), func(id rt.NodeID) bool { return l.compared[id] })
 }

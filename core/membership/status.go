@@ -2,6 +2,7 @@ package membership
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/core/layout"
@@ -91,6 +92,9 @@ type NodeStatus struct {
 	Partitions int    // how many the newest layout gives it
 	Connected  bool
 	RTT        time.Duration // 0 if not measured
+	// Unconfirmed says that the node is a witness that has not compared this node's store with its own record
+	// since this node started. It may be the only one that can expose a rollback.
+	Unconfirmed bool
 	// Lost says that an operator marked the node as lost.
 	Lost bool
 	// Since and Synced are the first and the newest version of which the node holds all of its data. They are
@@ -133,6 +137,7 @@ func (c *Cluster) Status() Status {
 			held[doc.Layout.Roles[i].Node] = load
 		}
 	}
+	unconfirmed := c.pendingWitnesses()
 	for id, m := range doc.Members.All() {
 		n := NodeStatus{ID: id, Member: m.Info.Value, Removed: m.Removed, Zone: cache.zones[id],
 			Capacity:   capacity[id],
@@ -144,7 +149,7 @@ func (c *Cluster) Status() Status {
 			n.RTT = rtt.Mean
 		}
 		n.Bandwidth = uint64(c.endpoint.Bandwidth(id))
-		n.Program = c.programOf(id)
+		n.Program, n.Unconfirmed = c.programOf(id), slices.Contains(unconfirmed, id)
 		s.Nodes = append(s.Nodes, n)
 	}
 	return s

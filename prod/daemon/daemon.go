@@ -20,6 +20,7 @@ import (
 	"granary/core/api/console"
 	"granary/core/auth"
 	"granary/core/fair"
+	"granary/core/kv/keysum"
 	"granary/core/lifecycle"
 	"granary/core/node"
 	"granary/core/object"
@@ -85,6 +86,7 @@ type Daemon struct {
 	audit    *telemetry.Audit // nil: none
 	recent   *audit.Recent
 	stopping atomic.Bool
+	faults   atomic.Int64 // found by the last check of the metadata store
 	failed   chan error
 	stop     sync.Once
 }
@@ -186,6 +188,9 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 		return err
 	}
 	if err := d.openMail(); err != nil {
+		return err
+	}
+	if err := d.checkMetadataAtStart(ctx); err != nil {
 		return err
 	}
 	d.node.Start()
@@ -412,7 +417,7 @@ func (d *Daemon) facts(ctx context.Context) admin.Facts {
 	if d.listeners.k2v != nil {
 		f.K2VListen, f.K2VPlain = reachable(d.listeners.k2v.Addr()), d.plain(d.listeners.k2v)
 	}
-	f.Web, f.Mail = d.WebURL(), d.Mail()
+	f.Web, f.Mail, f.MetadataFaults = d.WebURL(), d.Mail(), d.faults.Load()
 	if !d.opts.Dev {
 		f.PeersListen = c.PeerListen()
 	}
@@ -462,6 +467,11 @@ func (d *Daemon) broken(b rt.Broken) {
 // storeFailed ends the process after a failed sync.
 func (d *Daemon) storeFailed(err error) {
 	d.log.Error("a store failed; the node stops at once so that nothing unsafe is acknowledged", "err", err)
+	if errors.Is(err, keysum.ErrDamaged) { // not ExitBroken, so that the supervisor starts the repair
+		d.log.Flush()
+		d.opts.Exit(1)
+		return
+	}
 	d.end("granary stopped at once: " + err.Error() +
 		"\nThe disk did not store the data that it was given, and what it returns" +
 		" later cannot be trusted. Check the disk before the next start.")

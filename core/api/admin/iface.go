@@ -271,6 +271,10 @@ type Facts struct {
 	DiskFree      int64
 	DiskError     string // why the free space is unknown
 	Full          string // why the metadata store refuses small objects and items; empty if it does not
+
+	// MetadataFaults is the number of faults that the node's last check of its metadata store found.
+	MetadataFaults int64
+
 	// Disks are several disks of the blocks; empty for a single one.
 	Disks []Disk
 

@@ -29,6 +29,7 @@ func (h *Handler) status(r request, _ none) (Status, error) {
 	}
 	s.Warnings = append(s.Warnings, SharedNames(s.Nodes)...)
 	s.Warnings = append(s.Warnings, h.delayWarnings()...)
+	s.Warnings = append(s.Warnings, h.damageWarnings(f, c)...)
 	var err error
 	if s.Survival, err = h.survival(f, c); err != nil {
 		return s, err

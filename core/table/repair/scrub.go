@@ -73,6 +73,16 @@ func (r *Repairer) StartScrub() {
 	r.scrub.job.Wake()
 }
 
+// EnsureScrub begins a pass unless one is under way, so that frequent restarts do not keep a pass from
+// reaching the last rows.
+func (r *Repairer) EnsureScrub() error {
+	state, err := r.scrub.load()
+	if err == nil && len(state.Next) == 0 {
+		r.StartScrub()
+	}
+	return err
+}
+
 // step reads the next page, or says how long there is nothing to do.
 func (c *scrub) step(ctx context.Context) (rest time.Duration, err error) {
 	state, err := c.load()

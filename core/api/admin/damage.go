@@ -1,0 +1,33 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+
+	"granary/core/membership"
+	"granary/core/table/repair"
+)
+
+// damageWarnings reports that this node's metadata is damaged, or may have been rolled back.
+func (h *Handler) damageWarnings(f Facts, c membership.Status) (list []string) {
+	if f.MetadataFaults > 0 {
+		list = append(list, fmt.Sprintf("the metadata store of this node is damaged (faults: %d): check the "+
+			"disk; if this warning stays, stop the node and run granary check", f.MetadataFaults))
+	}
+	if h.Jobs != nil {
+		if j := h.Jobs.Find(repair.RowRepairJob); j != nil {
+			if s := j.State(); s.Total > s.Done {
+				list = append(list, fmt.Sprintf("%d rows of this node fail their checksum and await repair "+
+					"from other nodes: check the disk", s.Total-s.Done))
+			}
+		}
+	}
+	// A connected node confirms within a round trip, and one that is still connecting soon will.
+	silent := namesWhere(c, func(n membership.NodeStatus) bool { return n.Unconfirmed && !n.Connected })
+	if len(silent) > 0 && len(connecting(f, c)) == 0 {
+		list = append(list, fmt.Sprintf("since its start this node has not been confirmed by %s: if its "+
+			"data folder was rolled back, it may serve stale data until they are back",
+			strings.Join(silent, ", ")))
+	}
+	return list
+}

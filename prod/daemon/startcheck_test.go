@@ -1,0 +1,81 @@
+package daemon
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/minio/minio-go/v7"
+
+	"granary/core/kv"
+	"granary/core/kv/keysum"
+	"granary/core/table"
+	"granary/core/table/rowkey"
+	"granary/prod/bolt"
+)
+
+// A node warns if it starts on metadata that granary check rejects.
+func TestStartWarnsOfDamagedMetadata(t *testing.T) {
+	opts := stocked(t)
+	for _, damaged := range []bool{false, true} {
+		if damaged {
+			forget(t, opts, "small") // the digests still count its rows
+		}
+		d := start(t, opts)
+		_, status := get(t, overSocket(d), "http://admin/v1/status")
+		if err := d.StopNow(); err != nil {
+			t.Fatal(err)
+		}
+		warned := strings.Contains(status, "the metadata store of this node is damaged")
+		if rejected := len(faultsOf(t, opts.Config)) > 0; warned != damaged || rejected != damaged {
+			t.Errorf("damaged: %v; check rejects it: %v; status: %s", damaged, rejected, status)
+		}
+	}
+}
+
+// A bit flips in an object's name in the metadata file. The next start corrects it.
+func TestStartCorrectsFlippedName(t *testing.T) {
+	opts := stocked(t)
+	path := filepath.Join(opts.Config.Data.Folder, metadataName)
+	var key []byte
+	_, err := bolt.Check(path, bolt.Options{}, func(r kv.Reader) error {
+		for _, k := range kv.Keys(r, []byte{rowkey.First}, nil) {
+			if table.ID(rowkey.Table(k)) == table.Object && bytes.HasSuffix(k, []byte("large")) {
+				key = k
+			}
+		}
+		return nil
+	})
+	raw, readErr := os.ReadFile(path)
+	if err != nil || readErr != nil || key == nil {
+		t.Fatalf("key %q: %v, %v", key, err, readErr)
+	}
+	record := append(key, keysum.Seal(key, nil)...)
+	flipped := bytes.Replace(record, []byte("large"), []byte("larfe"), 1)
+	if err := os.WriteFile(path, bytes.ReplaceAll(raw, record, flipped), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if len(faultsOf(t, opts.Config)) == 0 {
+		t.Error("check accepts the file")
+	}
+	d := start(t, opts)
+	_, err = s3Client(t, d).StatObject(context.Background(), DevBucket, "large", minio.StatObjectOptions{})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// A damaged key ends the process with a code after which systemd starts it again.
+func TestDamagedKeyEndsWithRestart(t *testing.T) {
+	code := 0
+	opts := options(t.TempDir())
+	opts.Exit = func(c int) { code = c }
+	start(t, opts).storeFailed(fmt.Errorf("a row: %w", keysum.ErrDamaged))
+	if code != 1 {
+		t.Errorf("exit code %d", code)
+	}
+}
