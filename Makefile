@@ -64,7 +64,7 @@ e2e: ## real processes, driven by real clients, with one being killed
 
 race: ## the race detector on the tests of prod, and on three nodes under a load with cancelled requests
 	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
-	$(GO) test -race -vet=off -timeout 20m ./prod/...
+	GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -timeout 20m ./prod/...
 	$(GO) run ./bench/race -granary $(BIN)/granary-race
 
 mutants: ## protocol steps broken on purpose, each of which a test must notice
