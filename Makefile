@@ -111,9 +111,11 @@ latency: ## how long S3 requests take on three far sites, in the simulator
 test-failpoints: ## crashes between the durable steps of the real stores
 	$(GO) test -tags failpoints ./prod/bolt ./prod/diskfs ./prod/tcp ./prod/daemon
 
-crash: ## kill real processes N times at random and at named points, stop one, fill a disk
+crash: ## kill real processes N times at random and at named points, stop one, fill a disk, drop packets
+	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
 	$(GO) build -tags failpoints -o $(BIN)/granary-failpoints ./prod/cmd/granary
-	$(GO) run ./bench/cmd/crash -granary $(BIN)/granary-failpoints -kills $(KILLS) $(if $(ONLY),-only $(ONLY))
+	$(GO) run ./bench/cmd/crash -granary $(BIN)/granary-failpoints -wan $(BIN)/wan -kills $(KILLS) \
+		$(if $(ONLY),-only $(ONLY))
 
 package: ## the program as it is published, and as a Debian package, for the processors in ARCHS
 	rm -rf $(BIN)/release

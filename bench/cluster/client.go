@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/http"
@@ -22,6 +23,11 @@ func (c *Cluster) Client(node int) (*minio.Core, error) {
 	}
 	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 64,
 		ResponseHeaderTimeout: time.Minute, DisableCompression: true}
+	if c.dial != nil {
+		transport.DialContext = func(_ context.Context, _, address string) (net.Conn, error) {
+			return c.dial(node, address)
+		}
+	}
 	client, err := minio.NewCore(c.Nodes[node].S3,
 		&minio.Options{Region: Region, Transport: transport, MaxRetries: 1, TrailingHeaders: true,
 			BucketLookup: minio.BucketLookupPath, Creds: credentials.NewStaticV4(c.Key.ID, c.Key.Secret, "")})

@@ -32,6 +32,9 @@ type Cluster struct {
 	Nodes []*Node
 	Key   Key
 	From  net.IP // local address of new clients; nil: any
+
+	// dial connects to an address as a node sees it. It is nil if all nodes are in this process's network.
+	dial func(node int, address string) (net.Conn, error)
 }
 
 // Dev starts a --dev store, waits until it is ready, and returns how long that took.

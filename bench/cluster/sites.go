@@ -51,7 +51,9 @@ func OnSites(ctx context.Context, o Options, wanBinary string, t netsim.Topology
 		stop(nil)
 		return nil, errors.Join(err, network.Close())
 	}
-	return &Sites{Cluster: c, Network: network, stop: stop}, nil
+	s := &Sites{Cluster: c, Network: network, stop: stop}
+	c.dial = s.Dial
+	return s, nil
 }
 
 // Dial connects to an address of a node from within its site, so it works while the site is cut off.

@@ -6,6 +6,6 @@
 // durable steps; see [Points]. Before the next start, granary check reads everything on the disk, and must
 // find no fault.
 //
-// Other tests freeze a node, and fill a disk. Killed processes do not lose what a power cut loses; the
-// simulator tests that.
+// Other tests freeze a node, fill a disk, and drop packets ([NetworkFaults]). Killed processes do not lose
+// what a power cut loses; the simulator tests that.
 package crash

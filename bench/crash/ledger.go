@@ -62,6 +62,12 @@ func (l *ledger) judge(since int64) error {
 	if n := len(verdict.Report.Unknown); n > 0 {
 		return fmt.Errorf("porcupine gave up on %d of %d keys", n, verdict.Report.Keys)
 	}
+	return describeViolations(all, l.history.Lines)
+}
+
+// describeViolations returns an error with the first violations, or nil if there are none. lines, unless nil,
+// returns the operations on a key.
+func describeViolations(all []check.Violation, lines func(key string) []string) error {
 	if len(all) == 0 {
 		return nil
 	}
@@ -70,8 +76,8 @@ func (l *ledger) judge(since int64) error {
 	for _, v := range all[:min(shown, len(all))] {
 		text += "\n" + v.String()
 	}
-	if key := all[0].Key; key != "" {
-		text += "\nall about " + key + ":\n" + strings.Join(l.history.Lines(key), "\n")
+	if key := all[0].Key; key != "" && lines != nil {
+		text += "\nall about " + key + ":\n" + strings.Join(lines(key), "\n")
 	}
 	return fmt.Errorf("%s", text)
 }

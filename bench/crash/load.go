@@ -64,11 +64,25 @@ func (o Options) loaded(ctx context.Context, name string, env ...string) (*clust
 
 // Start starts the workers. stop ends them and waits.
 func (l *Load) Start(ctx context.Context) (stop func()) {
+	return repeat(ctx, workers, func(id int) func() {
+		k := l.newWorker(id)
+		return func() { k.step(ctx) }
+	})
+}
+
+// newWorker returns a client whose random choices depend on the seed and on its id.
+func (l *Load) newWorker(id int) *worker {
+	return &worker{Load: l, id: id, rand: rand.New(rand.NewPCG(l.seed, uint64(id)))}
+}
+
+// repeat starts n goroutines, each of which repeats the step that newStep returns for its index. stop ends
+// them and waits for the steps in progress.
+func repeat(ctx context.Context, n int, newStep func(index int) func()) (stop func()) {
 	done := make(chan struct{})
 	var wait sync.WaitGroup
-	for w := range workers {
+	for i := range n {
+		step := newStep(i)
 		wait.Go(func() {
-			k := &worker{Load: l, id: w, rand: rand.New(rand.NewPCG(l.seed, uint64(w)))}
 			for {
 				select {
 				case <-done:
@@ -76,7 +90,7 @@ func (l *Load) Start(ctx context.Context) (stop func()) {
 				case <-ctx.Done():
 					return
 				default:
-					k.step(ctx)
+					step()
 				}
 			}
 		})

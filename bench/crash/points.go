@@ -1,11 +1,14 @@
 package crash
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"strings"
 	"syscall"
+	"time"
 
 	"granary/bench/cluster"
 )
@@ -58,6 +61,26 @@ func (p Point) arm(n *cluster.Node, running bool) error {
 		return err
 	}
 	return n.Signal(syscall.SIGUSR1)
+}
+
+// delaySyncs makes every sync of a running node take longer, and waits until the node has confirmed that. Its
+// binary must have failpoints.
+func delaySyncs(ctx context.Context, n *cluster.Node, delay time.Duration) error {
+	path := n.Data + ".slow-syncs"
+	if err := os.WriteFile(path, []byte(delay.String()), 0o600); err != nil {
+		return err
+	}
+	if err := n.Signal(syscall.SIGUSR1); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return cluster.Poll(ctx, pace, func() error {
+		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("%s has not read %s", n.Name, path)
+		}
+		return nil
+	})
 }
 
 // CanDie reports whether a node's binary has failpoints. The node must run.

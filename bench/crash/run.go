@@ -19,6 +19,8 @@ type Options struct {
 	Kills  int
 	Most   time.Duration // no further cluster is started after that time; 0: no limit
 	Seed   uint64
+	Wan    string                           // path of netsim/cmd/wan, for NetworkFaults
+	Window time.Duration                    // how long NetworkFaults measures under each fault
 	Note   func(format string, args ...any) // prints a line
 }
 

@@ -1,5 +1,6 @@
 // Command crash kills real granary processes under load, at random moments. If the binary was built with
-// failpoints, it also kills them between their durable steps. It freezes a node, and fills a disk.
+// failpoints, it also kills them between their durable steps. It freezes a node, fills a disk, and drops
+// packets between the nodes.
 //
 // After every kill granary check must find no fault. At the end every acknowledged object must be there.
 // Otherwise the exit code is 1.
@@ -7,6 +8,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -39,12 +41,19 @@ func run(ctx context.Context) error {
 	seed := flag.Uint64("seed", uint64(time.Now().UnixNano()),
 		"seed of the random choices, but not of the moments of the kills")
 	most := flag.Duration("most", 0, "approximate limit of the time for kills (none)")
-	only := flag.String("only", "", "run one part: kills, frozen, full, leaks (which takes 20 minutes)")
+	wan := flag.String("wan", "bin/wan", "path of netsim/cmd/wan")
+	window := flag.Duration("window", 15*time.Second, "how long to measure under each network fault")
+	only := flag.String("only", "",
+		"run one part: kills, frozen, full, network, leaks (which takes 20 minutes)")
 	flag.Parse()
-	if !slices.Contains([]string{"", "kills", "frozen", "full", "leaks"}, *only) {
-		return fmt.Errorf("-only %s: want kills, frozen, full or leaks", *only)
+	if !slices.Contains([]string{"", "kills", "frozen", "full", "network", "leaks"}, *only) {
+		return fmt.Errorf("-only %s: want kills, frozen, full, network or leaks", *only)
 	}
 	path, err := filepath.Abs(*binary)
+	if err != nil {
+		return err
+	}
+	wanPath, err := filepath.Abs(*wan)
 	if err != nil {
 		return err
 	}
@@ -53,7 +62,8 @@ func run(ctx context.Context) error {
 		return err
 	}
 	note("binary %s, seed %d, folder %s", path, *seed, folder)
-	o := crash.Options{Binary: path, Folder: folder, Kills: *kills, Most: *most, Seed: *seed, Note: note}
+	o := crash.Options{Binary: path, Folder: folder, Kills: *kills, Most: *most, Seed: *seed, Note: note,
+		Wan: wanPath, Window: *window}
 	for _, part := range []struct {
 		name string
 		run  func() error
@@ -61,12 +71,15 @@ func run(ctx context.Context) error {
 		{"kills", func() error { return killing(ctx, o) }},
 		{"frozen", func() error { return crash.StandStill(ctx, o) }},
 		{"full", func() error { return crash.FullDisk(ctx, o) }},
+		{"network", func() error { return crash.NetworkFaults(ctx, o) }},
 		{"leaks", func() error { return crash.Leaks(ctx, o) }},
 	} {
 		if *only != part.name && (*only != "" || part.name == "leaks") {
 			continue
 		}
-		if err := part.run(); err != nil {
+		if err := part.run(); errors.Is(err, errors.ErrUnsupported) && *only == "" {
+			note("%s is skipped: %v", part.name, err)
+		} else if err != nil {
 			return fmt.Errorf("%s: %w", part.name, err)
 		}
 	}

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/pingcap/failpoint"
 
@@ -20,6 +22,9 @@ import (
 //
 // The line "diskfs/sync-after 3" means: send SIGKILL when that point is passed for the third time from now
 // on. bench/crash writes the file.
+//
+// A file with the suffix .slow-syncs is read in the same way. It holds a duration such as "5s", by which
+// every sync is delayed from then on; "0s" ends that. Each of the two files cancels the effect of the other.
 func init() {
 	if len(os.Args) < 2 || os.Args[1] != "server" && os.Args[1] != "init" && os.Args[1] != "join" {
 		return
@@ -28,9 +33,11 @@ func init() {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGUSR1)
 	dieAt()
+	slowDownSyncs()
 	go func() {
 		for range signals {
 			dieAt()
+			slowDownSyncs()
 		}
 	}()
 }
@@ -57,5 +64,30 @@ func dieAt() {
 	})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
+	}
+}
+
+// syncPoints are the points that directly precede a sync of metadata or blocks.
+var syncPoints = []string{"wal/written", "bolt/commit-before", "diskfs/sync-before", "diskfs/folder-before"}
+
+func slowDownSyncs() {
+	path := os.Getenv("GRANARY_DATA_FOLDER") + ".slow-syncs"
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return
+	}
+	delay, err := time.ParseDuration(string(raw))
+	if err == nil {
+		err = failpoint.EnableCall(point.Every, func(at string) {
+			if slices.Contains(syncPoints, at) {
+				time.Sleep(delay)
+			}
+		})
+	}
+	if err == nil {
+		err = os.Remove(path) // which confirms it to the writer
+	}
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "%s: %v\n", path, err)
 	}
 }

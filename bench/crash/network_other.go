@@ -1,0 +1,14 @@
+//go:build !linux
+
+package crash
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// NetworkFaults needs the network namespaces of Linux.
+func NetworkFaults(context.Context, Options) error {
+	return fmt.Errorf("%w: network faults need Linux", errors.ErrUnsupported)
+}

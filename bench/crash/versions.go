@@ -1,0 +1,291 @@
+package crash
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"granary/bench/content"
+	"granary/sim/check"
+)
+
+const (
+	versionBucket  = "versions"
+	versionWorkers = 3
+	versionKeys    = 12
+	// recentVersions is how many of the newest versions clients choose from, so that operations collide.
+	recentVersions = 20
+	// lockSlack is how much earlier than its date a retention may seem to end: clients and nodes read the
+	// clock at different moments.
+	lockSlack = time.Second
+)
+
+// versionLoad is a set of clients of a bucket with versioning and object lock.
+type versionLoad struct {
+	load  *Load
+	began time.Time
+
+	mu      sync.Mutex
+	history check.VersionHistory
+	created []versionRef // the acknowledged versions and delete markers
+}
+
+// versionRef names a version of an object.
+type versionRef struct {
+	key, id string
+	marker  bool
+}
+
+func newVersionLoad(ctx context.Context, l *Load) (*versionLoad, error) {
+	err := l.clients[0].MakeBucket(ctx, versionBucket, minio.MakeBucketOptions{ObjectLocking: true})
+	return &versionLoad{load: l, began: time.Now()}, err
+}
+
+func (v *versionLoad) start(ctx context.Context) (stop func()) {
+	return repeat(ctx, versionWorkers, func(id int) func() {
+		w := v.load.newWorker(100 + id)
+		return func() {
+			node, before := w.choose(), w.downs.count()
+			if err := v.step(ctx, w, node); err != nil && ctx.Err() == nil && w.downs.spared(node, before) {
+				w.refuse(fmt.Errorf("through %s: %w", w.cluster.Nodes[node].Name, err))
+			}
+			time.Sleep(2 * w.pace)
+		}
+	})
+}
+
+// step does one random operation through a node.
+func (v *versionLoad) step(ctx context.Context, w *worker, node int) error {
+	key := fmt.Sprint("key ", w.rand.IntN(versionKeys))
+	retention := time.Duration(2+w.rand.IntN(60)) * time.Second
+	v.mu.Lock()
+	recent := v.created[max(0, len(v.created)-recentVersions):]
+	v.mu.Unlock()
+	if len(recent) == 0 {
+		return v.put(ctx, node, key, w.size(), 0)
+	}
+	ref := recent[w.rand.IntN(len(recent))]
+	switch p := w.rand.IntN(100); {
+	case p < 20:
+		return v.put(ctx, node, key, w.size(), 0)
+	case p < 30:
+		return v.put(ctx, node, key, w.size(), retention)
+	case p < 35:
+		return v.putMarker(ctx, node, key)
+	case p < 60:
+		return v.remove(ctx, node, ref)
+	case p < 66 && !ref.marker:
+		return v.retain(ctx, node, ref, retention)
+	case p < 68 && !ref.marker:
+		return v.hold(ctx, node, ref)
+	case p < 85:
+		return v.get(ctx, node, ref)
+	case p < 99:
+		return v.head(ctx, node, key)
+	}
+	return v.list(ctx, node)
+}
+
+// record runs a request and records it. request fills in the result.
+func (v *versionLoad) record(node int, op check.VersionOp, request func(*check.VersionOp) error) error {
+	v.mu.Lock()
+	i := v.history.Begin(op)
+	op = v.history.Ops[i]
+	v.mu.Unlock()
+	err := request(&op)
+	op.Note = fmt.Sprintf("%s: %v", v.load.cluster.Nodes[node].Name, err)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.history.Ops[i] = op
+	v.history.End(i, outcome(err), time.Since(v.began))
+	if err == nil && (op.Kind == check.Put || op.Kind == check.Delete && !op.ByID) {
+		v.created = append(v.created, versionRef{op.Key, op.Version, op.Marker})
+	}
+	return wrap(fmt.Sprintf("%v of version %q of", op.Kind, op.Version), op.Key, err)
+}
+
+// endOf returns the end of a retention that begins now, as a date and as a time of the history.
+func (v *versionLoad) endOf(retention time.Duration) (time.Time, time.Duration) {
+	date := time.Now().Add(retention).Truncate(time.Second)
+	return date, date.Sub(v.began)
+}
+
+// put creates a version, with a COMPLIANCE retention unless that is 0.
+func (v *versionLoad) put(ctx context.Context, node int, key string, size int64,
+	retention time.Duration) error {
+	value := content.Content{ID: v.load.ledger.newValue(), Size: size}
+	op := check.VersionOp{Kind: check.Put, Key: key, Value: check.ValueID(value.ID)}
+	options := minio.PutObjectOptions{SendContentMd5: true, DisableMultipart: true}
+	if retention > 0 {
+		options.Mode = minio.Compliance
+		options.RetainUntilDate, op.Until = v.endOf(retention)
+	}
+	return v.record(node, op, func(op *check.VersionOp) error {
+		info, err := v.load.clients[node].Client.PutObject(ctx, versionBucket, key, value.Reader(), size,
+			options)
+		op.Version = info.VersionID
+		return err
+	})
+}
+
+// putMarker deletes a key. It uses DeleteObjects, for which the client library returns the marker's id.
+func (v *versionLoad) putMarker(ctx context.Context, node int, key string) error {
+	op := check.VersionOp{Kind: check.Delete, Key: key, Marker: true}
+	return v.record(node, op, func(op *check.VersionOp) error {
+		results, err := v.load.clients[node].RemoveObjectsWithIter(ctx, versionBucket,
+			slices.Values([]minio.ObjectInfo{{Key: key}}), minio.RemoveObjectsOptions{})
+		if err != nil {
+			return err
+		}
+		for result := range results {
+			op.Version = result.DeleteMarkerVersionID
+			return result.Err
+		}
+		return errors.New("DeleteObjects returned no result")
+	})
+}
+
+// remove deletes a version by its id, unless it is locked.
+func (v *versionLoad) remove(ctx context.Context, node int, ref versionRef) error {
+	op := check.VersionOp{Kind: check.Delete, Key: ref.key, Version: ref.id, ByID: true}
+	return ignoreCodes(v.record(node, op, func(*check.VersionOp) error {
+		return v.load.clients[node].RemoveObject(ctx, versionBucket, ref.key,
+			minio.RemoveObjectOptions{VersionID: ref.id, GovernanceBypass: true})
+	}), "AccessDenied")
+}
+
+// retain gives a version a COMPLIANCE retention, unless it is gone or has a longer one.
+func (v *versionLoad) retain(ctx context.Context, node int, ref versionRef, retention time.Duration) error {
+	mode := minio.Compliance
+	date, until := v.endOf(retention)
+	op := check.VersionOp{Kind: check.Lock, Key: ref.key, Version: ref.id, Until: until}
+	return ignoreCodes(v.record(node, op, func(*check.VersionOp) error {
+		return v.load.clients[node].PutObjectRetention(ctx, versionBucket, ref.key,
+			minio.PutObjectRetentionOptions{VersionID: ref.id, Mode: &mode, RetainUntilDate: &date})
+	}), "AccessDenied", "NoSuchVersion")
+}
+
+// hold puts a version on legal hold, unless it is gone.
+func (v *versionLoad) hold(ctx context.Context, node int, ref versionRef) error {
+	on := minio.LegalHoldEnabled
+	op := check.VersionOp{Kind: check.Lock, Key: ref.key, Version: ref.id, Until: math.MaxInt64}
+	return ignoreCodes(v.record(node, op, func(*check.VersionOp) error {
+		return v.load.clients[node].PutObjectLegalHold(ctx, versionBucket, ref.key,
+			minio.PutObjectLegalHoldOptions{VersionID: ref.id, Status: &on})
+	}), "NoSuchVersion")
+}
+
+// ignoreCodes returns err, unless it is an S3 error with one of the codes.
+func ignoreCodes(err error, codes ...string) error {
+	if e, ok := errors.AsType[minio.ErrorResponse](err); ok && slices.Contains(codes, e.Code) {
+		return nil
+	}
+	return err
+}
+
+// get reads a version by its id, and verifies its bytes.
+func (v *versionLoad) get(ctx context.Context, node int, ref versionRef) error {
+	op := check.VersionOp{Kind: check.Get, Key: ref.key, Version: ref.id}
+	return v.record(node, op, func(op *check.VersionOp) error {
+		body, _, _, err := v.load.clients[node].GetObject(ctx, versionBucket, ref.key,
+			minio.GetObjectOptions{VersionID: ref.id})
+		op.Marker = status(err) == http.StatusMethodNotAllowed
+		if op.Marker || status(err) == http.StatusNotFound {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		defer body.Close()
+		got, err := content.Read(body)
+		if op.Value = check.ValueID(got.ID); errors.Is(err, content.ErrWrong) {
+			op.Fault, err = err.Error(), nil
+		}
+		return err
+	})
+}
+
+// head reads which version of a key is current.
+func (v *versionLoad) head(ctx context.Context, node int, key string) error {
+	return v.record(node, check.VersionOp{Kind: check.Head, Key: key}, func(op *check.VersionOp) error {
+		info, err := v.load.clients[node].StatObject(ctx, versionBucket, key, minio.StatObjectOptions{})
+		if op.Version = info.VersionID; status(err) == http.StatusNotFound {
+			return nil
+		}
+		return err
+	})
+}
+
+func (v *versionLoad) list(ctx context.Context, node int) error {
+	return v.record(node, check.VersionOp{Kind: check.List}, func(op *check.VersionOp) (err error) {
+		op.Listed, err = listVersions(ctx, v.load.clients[node], versionBucket)
+		return err
+	})
+}
+
+// listVersions returns all versions and delete markers of a bucket.
+func listVersions(ctx context.Context, client *minio.Core, bucket string) (all []check.ListedVersion,
+	err error) {
+	for o := range client.ListObjectsIter(ctx, bucket,
+		minio.ListObjectsOptions{WithVersions: true, Recursive: true}) {
+		if o.Err != nil {
+			return nil, o.Err
+		}
+		all = append(all, check.ListedVersion{Key: o.Key, Version: o.VersionID, Latest: o.IsLatest,
+			Marker: o.IsDeleteMarker, ETag: strings.Trim(o.ETag, `"`)})
+	}
+	return all, ctx.Err()
+}
+
+// verify reads every acknowledged version, and lists all and reads every key through every node. Then the
+// checkers judge the history, including failures of these requests. The clients must have stopped.
+func (v *versionLoad) verify(ctx context.Context) error {
+	since, nodes := v.history.Now(), len(v.load.clients)
+	for i, ref := range v.created {
+		_ = v.get(ctx, i%nodes, ref)
+	}
+	for node := range nodes {
+		_ = v.list(ctx, node)
+		for key := range versionKeys {
+			_ = v.head(ctx, node, fmt.Sprint("key ", key))
+		}
+	}
+	violations := append(check.Versions(&v.history, since), check.Locked(&v.history, lockSlack)...)
+	return describeViolations(violations, v.describeKey)
+}
+
+// describeKey returns a line for each operation on a key.
+func (v *versionLoad) describeKey(key string) (lines []string) {
+	for i, op := range v.history.Ops {
+		if op.Key == key {
+			lines = append(lines, fmt.Sprintf("#%d [%d, %d] %v %q %v: %v (%s)", i, op.Call, op.Return,
+				op.Kind, op.Version, op.Value, op.Outcome, op.Note))
+		}
+	}
+	return lines
+}
+
+func (v *versionLoad) summary() string {
+	var locks, deleted, refused, unknown int
+	for _, op := range v.history.Ops {
+		switch {
+		case op.Outcome == check.Unknown:
+			unknown++
+		case op.Outcome == check.OK && op.Until > 0:
+			locks++
+		case op.Outcome == check.OK && op.ByID:
+			deleted++
+		case op.ByID:
+			refused++
+		}
+	}
+	return fmt.Sprintf("%d operations: %d versions created, %d locks, %d deletions by id and %d refused; "+
+		"%d of unknown outcome", len(v.history.Ops), len(v.created), locks, deleted, refused, unknown)
+}

@@ -1,0 +1,103 @@
+package crash
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"sync"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"granary/bench/cluster"
+	"granary/sim/check"
+)
+
+const (
+	// webhookAddress is where the webhook listens in the network namespace of every node.
+	webhookAddress = "127.0.0.1:3999"
+	// deliveryMax is how long the last events may take to arrive after the clients have stopped.
+	deliveryMax = time.Minute
+	// subscriptionDelay is how long nodes may use the settings of a bucket after they have changed.
+	subscriptionDelay = 10 * time.Second
+)
+
+// webhook records event notifications. It is safe for concurrent use.
+type webhook struct {
+	server *http.Server
+
+	mu     sync.Mutex
+	events map[string][]check.Event // by bucket, in the order of arrival
+}
+
+func newWebhook() *webhook {
+	h := &webhook{events: map[string][]check.Event{}}
+	h.server = &http.Server{Handler: h}
+	return h
+}
+
+// ServeHTTP implements http.Handler. A malformed message is refused, so its events will be missed.
+func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var message struct {
+		Records []struct {
+			EventName string
+			S3        struct {
+				Bucket struct{ Name string }
+				Object struct{ Key, VersionID, ETag, Sequencer string }
+			}
+		}
+	}
+	if err := json.NewDecoder(r.Body).Decode(&message); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, record := range message.Records {
+		bucket, object := record.S3.Bucket.Name, record.S3.Object
+		key, err := url.QueryUnescape(object.Key)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		h.events[bucket] = append(h.events[bucket], check.Event{Name: record.EventName, Key: key,
+			Version: object.VersionID, ETag: object.ETag, Sequencer: object.Sequencer})
+	}
+}
+
+// eventsOf returns the events of a bucket so far.
+func (h *webhook) eventsOf(bucket string) []check.Event {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.events[bucket]
+}
+
+// subscribe enables the event notifications of buckets, and waits until that holds at every node.
+func (h *webhook) subscribe(ctx context.Context, via *cluster.Node, buckets ...string) error {
+	for _, bucket := range buckets {
+		if _, err := via.Run(ctx, "bucket", "notify", bucket, "http://"+webhookAddress); err != nil {
+			return err
+		}
+	}
+	return sleep(ctx, subscriptionDelay)
+}
+
+// awaitMirror waits until a mirror that applies the events by their sequencers equals a bucket.
+func (h *webhook) awaitMirror(ctx context.Context, client *minio.Core, bucket string, versioned bool) error {
+	bounded, cancel := context.WithTimeout(ctx, deliveryMax)
+	defer cancel()
+	err := cluster.Poll(bounded, time.Second, func() error {
+		versions, err := listVersions(ctx, client, bucket)
+		if err != nil {
+			return err
+		}
+		contents := &check.Contents{Bucket: bucket, Versioned: versioned, Versions: versions}
+		return describeViolations(check.Mirror(contents, h.eventsOf(bucket)), nil)
+	})
+	if err != nil {
+		return fmt.Errorf("event notifications: %w", err)
+	}
+	return nil
+}
