@@ -165,6 +165,9 @@ func (s *Store) replaceObject(ctx context.Context, b bucket.BucketID, k Key, was
 			row, err := s.rows.objects.Row([]byte(k), objectRow{Winner: v})
 			return append(slices.Clone(next.content), row), err
 		}})
+	if errors.Is(err, table.ErrOverwritten) { // whether the copy was the state in between does not matter
+		return errPassed
+	}
 	return err
 }
 

@@ -32,6 +32,10 @@ type Conditional struct {
 // nothing happened.
 var ErrConflict = errors.New("other conditional writes were faster")
 
+// ErrOverwritten is the cause of an unknown outcome if later writes of the row hide whether a conditional
+// write happened. The row has certainly left the state that Judge accepted.
+var ErrOverwritten = errors.New("later writes have replaced the row")
+
 const (
 	// restMin and restMax bound the mean pause after an attempt that another one was faster than. It doubles.
 	restMin = 20 * time.Millisecond
@@ -356,7 +360,7 @@ func (c *contest) withdraw(ctx context.Context, view migration.View, b Ballot, f
 // fate finds out from the present state what became of mine. done says that it was decided. Afterwards mine
 // is nil if it was not and never will be.
 //
-// Errors: *quorum.Error if mine may have been decided, and replaced by a plain write.
+// Errors: *quorum.Error with ErrOverwritten if mine may have been decided, and replaced by a plain write.
 func (c *contest) fate(now replica.State) (done bool, err error) {
 	if c.mine == nil {
 		return false, nil
@@ -378,5 +382,5 @@ func (c *contest) fate(now replica.State) (done bool, err error) {
 		c.mine = nil
 		return false, nil
 	}
-	return false, c.unknown()
+	return false, ownError("write", c.subject, ErrOverwritten, true)
 }
