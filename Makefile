@@ -62,9 +62,11 @@ e2e: ## real processes, driven by real clients, with one being killed
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench/e2e -granary $(BIN)/granary
 
+# TestQuestions runs in the simulator, one task at a time. TestK2VStory sends requests of the largest sizes,
+# which can miss their deadlines under the race detector; bench/race has K2V in its load instead.
 race: ## the race detector on the tests of prod, and on three nodes under a load with cancelled requests
 	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
-	GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -timeout 20m ./prod/...
+	GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -timeout 20m -skip '^(TestQuestions|TestK2VStory)$$' ./prod/...
 	$(GO) run ./bench/race -granary $(BIN)/granary-race
 
 mutants: ## protocol steps broken on purpose, each of which a test must notice

@@ -57,6 +57,13 @@ func (p *process) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// output returns what the process has printed so far.
+func (p *process) output() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.text.String()
+}
+
 // run starts the program in a folder. The end of the test kills it.
 func run(t *testing.T, dir string, args ...string) *process {
 	t.Helper()
@@ -124,7 +131,7 @@ func (p *process) exit() (int, string) {
 	select {
 	case <-p.done:
 	case <-time.After(waitMax):
-		p.t.Fatalf("%v did not end:\n%s", p.cmd.Args[1:], p.text.String())
+		p.t.Fatalf("%v did not end:\n%s", p.cmd.Args[1:], p.output())
 	}
 	return p.cmd.ProcessState.ExitCode(), p.text.String()
 }
@@ -296,7 +303,7 @@ func TestThreeCommands(t *testing.T) {
 	first.await("This process is the node")
 	var tokens []string
 	words := regexp.MustCompile(`granary join (granary-join-\S+)`)
-	for _, m := range words.FindAllStringSubmatch(first.text.String(), -1) {
+	for _, m := range words.FindAllStringSubmatch(first.output(), -1) {
 		tokens = append(tokens, m[1])
 	}
 	if len(tokens) != 2 || tokens[0] == tokens[1] {
@@ -391,7 +398,7 @@ func TestStolenNode(t *testing.T) {
 	first.await("This process is the node")
 	first.await("2 more nodes needed")
 	words := regexp.MustCompile(`granary join (granary-join-\S+)`)
-	tokens := words.FindAllStringSubmatch(first.text.String(), -1)
+	tokens := words.FindAllStringSubmatch(first.output(), -1)
 	for i, name := range []string{"b", "c"} {
 		run(t, dir, "join", tokens[i][1], "--zone", name, "--data", name, "--s3-listen", "127.0.0.1:0",
 			"--advertise", freePort(t), "--name", name).await("Joined the cluster")
