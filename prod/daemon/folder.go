@@ -52,15 +52,16 @@ const (
 // payloads and block lists are stored under the key of their object. Since format 3, references to blocks say
 // when they were deleted. Since format 4, both kinds of content have one table, and keys have a shard number.
 // Since format 5, tombstones have an index. Since format 6, garbage is collected by that. Since format 7,
-// nodes sign what others keep of their stores. Since format 8, the metadata store has a log.
+// nodes sign what others keep of their stores. Since format 8, the metadata store has a log. Since format 9,
+// its values carry a checksum of their key, and its digests count the bytes of rows.
 const (
 	formatHead    = "granary data folder\n"
-	formatVersion = "format 8\n"
+	formatVersion = "format 9\n"
 )
 
 // lastReader names the last commit that reads folders of an older format.
 var lastReader = map[string]string{"format 3": "c0d6b13", "format 4": "825af84",
-	"format 5": "93526c4", "format 6": "92c75b4", "format 7": "1859bc2"}
+	"format 5": "93526c4", "format 6": "92c75b4", "format 7": "1859bc2", "format 8": "16453e77"}
 
 // folder is a data folder that this process holds.
 type folder struct {
