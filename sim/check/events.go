@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"granary/core/bucket"
-	"granary/core/object"
 )
 
 // The faults of event notifications.
@@ -19,6 +18,9 @@ const (
 	// PhantomVersion: an event names a version id that never existed; see [Phantoms].
 	PhantomVersion Fault = "event names a version that never existed"
 )
+
+// nullVersion is the id of a version that was written while versioning was not enabled.
+const nullVersion = "null"
 
 // Event is a notification that a webhook has received: the creation or removal of an object or version.
 type Event struct {
@@ -77,7 +79,7 @@ func DeliveredVersions(c *Contents, events []Event, h *VersionHistory) (all []Vi
 func Mirror(c *Contents, events []Event) (all []Violation) {
 	mirror := map[string]Event{}
 	for _, e := range events {
-		name := versionName(e.Key, cmp.Or(e.Version, object.NullVersion))
+		name := versionName(e.Key, cmp.Or(e.Version, nullVersion))
 		if e.Sequencer > mirror[name].Sequencer {
 			mirror[name] = e
 		}

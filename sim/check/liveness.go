@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"granary/core/object"
 )
 
 // The faults of a healed cluster that has had time to finish its background work.
@@ -59,22 +57,24 @@ func Expired(c *Contents, prefix string, h *VersionHistory) (all []Violation) {
 	return all
 }
 
+// Counts is the usage of a bucket.
+type Counts struct{ Objects, Versions, Bytes, Uploads int64 }
+
 // Usage compares the usage that the store reports for a bucket with a recount of its listings. [Leaks] only
 // compares each replica's counters with its own rows, which misses rows that contradict each other.
-func Usage(c *Contents, reported object.Usage) []Violation {
-	type counts struct{ objects, versions, bytes, uploads int64 }
-	want := counts{uploads: int64(len(c.Uploads))}
+func Usage(c *Contents, reported Counts) []Violation {
+	want := Counts{Uploads: int64(len(c.Uploads))}
 	for _, v := range c.Versions {
-		want.bytes += v.Size
+		want.Bytes += v.Size
 		if v.Latest && !v.Marker {
-			want.objects++
+			want.Objects++
 		}
 		if c.Versioned {
-			want.versions++
+			want.Versions++
 		}
 	}
-	if got := (counts{reported.Objects, reported.Versions, reported.Bytes, reported.Uploads}); got != want {
-		return []Violation{c.Violation(WrongUsage, "", "reports %+v, and lists %+v", got, want)}
+	if reported != want {
+		return []Violation{c.Violation(WrongUsage, "", "reports %+v, and lists %+v", reported, want)}
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"granary/core/bucket"
-	"granary/core/object"
 )
 
 func expectFaults(t *testing.T, name string, got []Violation, want ...Fault) {
@@ -33,8 +32,8 @@ func TestExpired(t *testing.T) {
 }
 
 func TestUsage(t *testing.T) {
-	expectFaults(t, "equal", Usage(deletedKey(), object.Usage{Versions: 2, Bytes: 5}))
-	for name, u := range map[string]object.Usage{
+	expectFaults(t, "equal", Usage(deletedKey(), Counts{Versions: 2, Bytes: 5}))
+	for name, u := range map[string]Counts{
 		"objects": {Objects: 1, Versions: 2, Bytes: 5}, "versions": {Versions: 1, Bytes: 5},
 		"bytes": {Versions: 2}, "uploads": {Versions: 2, Bytes: 5, Uploads: 1},
 	} {
