@@ -127,7 +127,11 @@ func (w *walk) objects(r *table.Reader, from []byte) error {
 // object judges an object.
 func (w *walk) object(r *table.Reader, k Key, current version) error {
 	judged := w.b.Lifecycle.Object(w.s.lifecycleDay, w.now, string(k))
+	var newest version // its own row: the object row has another head if the version was restored
 	add := func(v version) {
+		if newest.State == 0 {
+			newest = v
+		}
 		tags, _ := tag.Parse(TaggingOf(v.Headers))
 		due := judged.Add(lifecycle.Version{Marker: v.State == marker, Size: v.Size, Tags: tags,
 			Modified: v.Stamp.Time()})
@@ -148,7 +152,7 @@ func (w *walk) object(r *table.Reader, k Key, current version) error {
 		}
 		w.due = append(w.due, e)
 	case lifecycle.Drop:
-		w.due = append(w.due, expiring{key: k, name: current.name(), head: current.head(), last: true})
+		w.due = append(w.due, expiring{key: k, name: newest.name(), head: newest.head(), last: true})
 	}
 	return nil
 }

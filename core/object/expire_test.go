@@ -174,6 +174,20 @@ func TestExpireVersions(t *testing.T) {
 	a.lists("other:4*")
 }
 
+// TestExpireRestoredMarker: a lone delete marker also expires if it became current by the deletion of a newer
+// version.
+func TestExpireRestoredMarker(t *testing.T) {
+	c := newTestCluster(t, 45, 0)
+	a, b := c.nodes[0], c.nodes[1]
+	c.setVersioning(bucket.Versioned)
+	a.removes("k", "")
+	a.removes("k", a.writes("k", "newer"))
+	e := expires(lifecycle.Rule{Markers: true})
+	e.Versioning, e.days = bucket.Versioned, 2
+	e.at(a, b)
+	a.lists("")
+}
+
 // TestExpireLocked: no rule deletes a version that is locked.
 func TestExpireLocked(t *testing.T) {
 	c := newTestCluster(t, 43, 0)
