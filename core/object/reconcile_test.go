@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/bucket"
+	"granary/core/hlc"
 	"granary/core/quorum"
 	"granary/core/table"
 	"granary/sim/sched"
@@ -250,4 +251,23 @@ func TestCopyNamesItsVersion(t *testing.T) {
 		return err
 	})
 	c.nodes[1].expect("k", copied.VersionName, "x")
+}
+
+// TestLostRetryLeavesNoContent: replicas learn that a version has moved to another id, but the only copy of
+// the row under that id is lost. The content that they kept for it is freed.
+func TestLostRetryLeavesNoContent(t *testing.T) {
+	c := reclaimCluster(t, 65)
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	first := a.unacknowledged("22")
+	c.run(time.Second)
+	a.writes("k", "1")
+	retry := first.at(table.Head{Stamp: a.now()})
+	a.must(func(ctx context.Context, s *Store) error {
+		rows, err := (&restamped{stamps: []hlc.Stamp{first.Stamp}}).rows(s, "k", retry)
+		return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), rows[:1]))
+	})
+	c.run(30 * time.Minute)
+	a.lists("k:1*")
+	c.lingering()
 }

@@ -265,6 +265,13 @@ func (r *Rows) supersedeVersion(tx *table.Tx, at table.Address, old *objectRow, 
 		losers = append(losers, old.Winner)
 	}
 	for _, loser := range losers {
+		if joined.Winner.State == moved && loser.exists() && !loser.Multipart {
+			// The content stays for the row under the new id, which is lost if only one replica had it.
+			err := r.noteLoose(tx, []byte(keyOf(at.Sort)), block.Owner(loser.ID), joined.Winner.head().Stamp)
+			if err != nil {
+				return err
+			}
+		}
 		if loser.State == moved || loser.ID == joined.Winner.ID && joined.Winner.State != removed {
 			continue
 		}
