@@ -12,6 +12,7 @@ import (
 	"granary/core/bucket"
 	"granary/core/lifecycle"
 	"granary/sim/check"
+	"granary/sim/fault"
 	"granary/sim/workload"
 )
 
@@ -177,17 +178,29 @@ func (r *run) checkEvents(c *check.Contents) []check.Violation {
 	events := r.webhook.events[c.Bucket]
 	r.w.Env.Sometimes("a webhook mirrored a bucket with versions",
 		c.Bucket == versionsBucket && len(events) > 0)
-	mirror := check.Mirror(c, events)
+	var missing []check.Violation
+	wrong := check.Mirror(c, events)
+	var uncertain map[string]bool
 	switch c.Bucket {
 	case versionsBucket:
-		return slices.Concat(check.DeliveredVersions(c, events, r.Versions),
-			check.Phantoms(c, events, r.Versions), mirror)
+		missing, uncertain = check.DeliveredVersions(c, events, r.Versions), r.Versions.UncertainKeys()
+		wrong = append(wrong, check.Phantoms(c, events, r.Versions)...)
 	case expiringBucket: // its rules also delete versions that no client has seen
-		return slices.Concat(check.DeliveredVersions(c, events, &r.expiring), mirror)
+		missing, uncertain = check.DeliveredVersions(c, events, &r.expiring), r.expiring.UncertainKeys()
+	default:
+		missing, uncertain = check.Delivered(c, events, r.History), r.History.UncertainKeys()
+		wrong = append(wrong, check.Phantoms(c, events, &check.VersionHistory{})...)
 	}
-	return slices.Concat(check.Delivered(c, events, r.History),
-		check.Phantoms(c, events, &check.VersionHistory{}), mirror)
+	// A write that was not acknowledged may be on one replica only. If that replica loses rows, the write
+	// can survive without its event, or the event without the write.
+	if slices.ContainsFunc(r.plan.Faults, func(e fault.Event) bool { return destroysRows[e.Kind] }) {
+		wrong = slices.DeleteFunc(wrong, func(v check.Violation) bool { return uncertain[v.Key] })
+	}
+	return append(missing, wrong...)
 }
+
+// destroysRows has the kinds of faults by which a replica loses rows that it had stored.
+var destroysRows = map[fault.Kind]bool{fault.LostStore: true, fault.RowRot: true, fault.SetBack: true}
 
 // retention is a version with the retention date that the store reports for it.
 type retention struct {

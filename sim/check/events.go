@@ -143,3 +143,25 @@ func Phantoms(c *Contents, events []Event, h *VersionHistory) (all []Violation) 
 	}
 	return all
 }
+
+// UncertainKeys returns the keys that have a write with an unknown outcome.
+func (h *History) UncertainKeys() map[string]bool {
+	keys := map[string]bool{}
+	for _, op := range h.Ops {
+		if op.Kind.writes() && op.Outcome == Unknown {
+			keys[op.Key] = true
+		}
+	}
+	return keys
+}
+
+// UncertainKeys returns the keys that have a write or a deletion with an unknown outcome.
+func (h *VersionHistory) UncertainKeys() map[string]bool {
+	keys := map[string]bool{}
+	for _, op := range h.Ops {
+		if op.Kind.writes() && op.Outcome == Unknown {
+			keys[op.Key] = true
+		}
+	}
+	return keys
+}
