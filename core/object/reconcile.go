@@ -45,6 +45,14 @@ func (v version) hides(newest version) bool {
 	return v.copied() && newest.kept() && written.Compare(v.head()) < 0 && (!v.kept() || newest.newerThan(v))
 }
 
+// missed reports whether v, the state of an object row, has not received the write of a version. That lasts
+// if the write was never acknowledged, and only its version row spread before the replica that had both rows
+// was lost.
+func (v version) missed(newest version) bool {
+	return newest.kept() && newest.Kept == bucket.Versioned && newest.Amended == (table.Head{}) &&
+		v.head().Compare(newest.head()) < 0
+}
+
 func (v version) newerThan(o version) bool {
 	a, b := v.order(), o.order()
 	return bytes.Compare(a[:], b[:]) > 0

@@ -271,3 +271,35 @@ func TestLostRetryLeavesNoContent(t *testing.T) {
 	a.lists("k:1*")
 	c.lingering()
 }
+
+// TestVersionWithoutObjectRow: the row of an unacknowledged version has spread, and the only replica with its
+// object row is lost. The version is listed as the latest one, so it becomes the object.
+func TestVersionWithoutObjectRow(t *testing.T) {
+	for _, before := range []string{"", "1"} {
+		c := newTestCluster(t, 66, 0)
+		c.setVersioning(bucket.Versioned)
+		a := c.nodes[0]
+		if before != "" {
+			a.writes("k", before)
+		}
+		c.run(time.Second)
+		v := version{ID: VersionID{9}, Stamp: a.now(), State: complete, Size: 2, Inline: true,
+			ETag: newETag("etag"), Kept: bucket.Versioned}
+		a.must(func(ctx context.Context, s *Store) error {
+			rows, err := s.rowsOf("k", v)
+			payload, _ := s.rows.contents.Row(contentSort([]byte("k"), v.owners()[0], 0),
+				contentRow{Data: []byte("22")})
+			return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), []table.Row{payload, rows[0]}))
+		})
+		c.startAll()
+		c.run(20 * time.Minute)
+		a.expect("k", "", "22")
+		a.must(func(ctx context.Context, s *Store) error {
+			_, err := put(WithCondition(ctx, Condition{ETag: "*"}), s, "k", []byte("333"))
+			return err
+		})
+		c.run(time.Minute)
+		a.expect("k", "", "333")
+		c.lingering()
+	}
+}

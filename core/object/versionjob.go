@@ -44,7 +44,7 @@ func (r *Rows) objectDisagrees(reader *table.Reader, k Key) (bool, error) {
 			return true, nil
 		}
 	}
-	if err != nil || !now.copied() {
+	if err != nil {
 		return false, err
 	}
 	hides, prefix := false, escapeKey(k)
@@ -54,7 +54,7 @@ func (r *Rows) objectDisagrees(reader *table.Reader, k Key) (bool, error) {
 			return true
 		}
 		row, err = r.versions.Decode(raw.Value)
-		hides = now.hides(row.Winner)
+		hides = now.hides(row.Winner) || now.missed(row.Winner)
 		return err == nil && !hides && row.Winner.Kept != bucket.Versioned // the null version comes first
 	})
 	return hides, errors.Join(failed, err)
@@ -154,10 +154,13 @@ func (s *Store) repairObject(ctx context.Context, at table.Address) error {
 		return err
 	}
 	now, err := s.readCurrent(ctx, b, k)
-	if err != nil || !now.copied() {
+	if err != nil {
 		return err
 	}
 	newest, err := s.newestVersion(ctx, b, k, version{}.sort(k))
+	if err == nil && now.missed(newest.version) {
+		return s.completeWrite(ctx, at, newest.version)
+	}
 	if err != nil || !now.hides(newest.version) {
 		return err
 	}
@@ -165,4 +168,18 @@ func (s *Store) repairObject(ctx context.Context, at table.Address) error {
 		return err
 	}
 	return nil
+}
+
+// completeWrite stores at this replica the object row that was written together with a version. It must have
+// the original head: later conditional writes are ordered behind it. Other replicas might refuse a row of
+// that age, so each one does this for itself, or receives the row by anti-entropy.
+func (s *Store) completeWrite(ctx context.Context, at table.Address, v version) error {
+	return s.tables.Change(ctx, func(rows func([]byte) *table.Tx) error {
+		tx := rows(at.PK)
+		local, _, err := s.rows.versions.Get(&tx.Reader, v.sort(Key(at.Sort)))
+		if err != nil || local.Winner.head() != v.head() { // without the version, its content is not here
+			return err
+		}
+		return s.rows.objects.Merge(tx, at.Sort, objectRow{Winner: v})
+	})
 }
