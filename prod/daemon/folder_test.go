@@ -27,7 +27,7 @@ func TestFolders(t *testing.T) {
 		"dev from a cluster": {map[string]string{formatName: head + "kind node\n"}, kindDev, ErrKind},
 		"older": {map[string]string{formatName: formatHead + "format 1\nkind node\n"},
 			kindNode, ErrFormat},
-		"newer": {map[string]string{formatName: formatHead + "format 9\nkind node\n"},
+		"newer": {map[string]string{formatName: formatHead + "format 999\nkind node\n"},
 			kindNode, ErrFormat},
 		"damaged":             {map[string]string{formatName: head + "kind no"}, kindNode, ErrFormat},
 		"another's FORMAT":    {map[string]string{formatName: "1\n"}, kindNode, ErrFormat},
