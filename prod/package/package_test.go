@@ -96,6 +96,7 @@ func TestMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, table, _ := strings.Cut(string(page), "\n| metric (all begin with `granary_`)")
+	table, _, _ = strings.Cut(table, "\n\n")
 	labels := map[string][]string{}
 	for _, row := range metricRow.FindAllStringSubmatch(table, -1) {
 		for _, m := range metric.FindAllStringSubmatch(row[1], -1) {
