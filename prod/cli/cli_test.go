@@ -193,6 +193,7 @@ func TestGolden(t *testing.T) {
 		"bucket-copy-to-set": {"bucket copy-to photos https://s3.example.org --key GK --region eu --prefix p",
 			map[string]string{"PUT /v1/buckets/photos/copy": `{"endpoint":"https://s3.example.org",
 "bucket":"photos","region":"eu","key":"GK","prefix":"p"}`}, "secret\n"},
+		"bucket-copy-to-url": {"bucket copy-to photos --allow-dot-segments", nil, ""},
 		"bucket-copy-to-key": {"bucket copy-to photos https://s3.example.org", nil, ""},
 		"bucket-copy-to-off": {"bucket copy-to photos --off",
 			map[string]string{"DELETE /v1/buckets/photos/copy": "{}"}, ""},

@@ -27,6 +27,9 @@ func (c bucketCopyToCmd) Run(a *app) error {
 	path := bucketPath(c.Name) + "/copy"
 	var to admin.CopyTo
 	switch {
+	case (c.Off || c.URL == "") && c != (bucketCopyToCmd{Name: c.Name, URL: c.URL, Off: c.Off}):
+		return usageError{errors.New("these options describe the other store: repeat its URL and all of its " +
+			"options to change them")}
 	case c.Off:
 		if err := a.ask("DELETE", path, nil, nil); err != nil {
 			return err
