@@ -81,7 +81,7 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 		}
 		w.Boot(a)
 		w.Boot(late)
-		w.mustRun(t, admin.ConnectTime+time.Second)
+		w.mustRun(t, 3*time.Second)
 		if !warns(t, w, 0, warning+" "+b.Name) {
 			t.Errorf("rolled back: %v; no warning while %s is away", rolledBack, b.Name)
 		}

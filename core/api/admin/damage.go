@@ -22,9 +22,9 @@ func (h *Handler) damageWarnings(f Facts, c membership.Status) (list []string) {
 			}
 		}
 	}
-	// A connected node confirms within a round trip, and one that is still connecting soon will.
+	// A connected node confirms within a round trip.
 	silent := namesWhere(c, func(n membership.NodeStatus) bool { return n.Unconfirmed && !n.Connected })
-	if len(silent) > 0 && len(connecting(f, c)) == 0 {
+	if len(silent) > 0 {
 		list = append(list, fmt.Sprintf("since its start this node has not been confirmed by %s: if its "+
 			"data folder was rolled back, it may serve stale data until they are back",
 			strings.Join(silent, ", ")))
