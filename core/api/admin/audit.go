@@ -37,8 +37,17 @@ func (h *Handler) noteOperation(r *http.Request, in, out any, refused *Error) {
 	case NewKey:
 		key, _ := out.(Key)
 		e.Name, e.Grantee = in.Name, cmp.Or(key.ID, in.ID)
+		var rights []string
 		if in.CreateBuckets {
-			e.Permissions = "create-buckets"
+			rights = append(rights, "create-buckets")
+		}
+		if in.EnableObjectLock {
+			rights = append(rights, "enable-object-lock")
+		}
+		e.Permissions = strings.Join(rights, ",")
+	case MaxRetention:
+		if in.Days != nil {
+			e.MaxRetentionDays = *in.Days
 		}
 	case NewBucket:
 		b, _ := out.(Bucket)

@@ -26,6 +26,8 @@ func TestAuditNamesGrants(t *testing.T) {
 			audit.Entry{Grantee: "GKA", Permissions: "write"}},
 		{"POST", "/v1/keys", `{"name":"b","create_buckets":true}`,
 			audit.Entry{Name: "b", Grantee: "GKNEW", Permissions: "create-buckets"}},
+		{"POST", "/v1/keys", `{"name":"c","create_buckets":true,"enable_object_lock":true}`,
+			audit.Entry{Name: "c", Grantee: "GKNEW", Permissions: "create-buckets,enable-object-lock"}},
 		{"PUT", "/v1/buckets/photos/policy", `{"policy":` + document + `}`, audit.Entry{Policy: document}},
 	} {
 		w.must(t, tt.method, tt.path, tt.body, nil)

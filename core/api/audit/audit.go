@@ -33,8 +33,10 @@ type Entry struct {
 	Scope string `json:"scope,omitempty"`
 	// Grantee is the id of the access key that gains or loses Permissions.
 	Grantee string `json:"grantee,omitempty"`
-	// Permissions is a comma-separated list of read, write, owner and create-buckets.
+	// Permissions is a comma-separated list of read, write, owner, create-buckets and enable-object-lock.
 	Permissions string `json:"permissions,omitempty"`
+	// MaxRetentionDays is the maximum retention that is set; 0: the default.
+	MaxRetentionDays int `json:"max_retention_days,omitempty"`
 	// Policy is the bucket policy that was stored. It is never clipped, since that could hide a statement.
 	Policy string `json:"policy,omitempty"`
 }
