@@ -18,6 +18,7 @@ import (
 	"granary/core/register"
 	"granary/core/rt"
 	"granary/core/table"
+	"granary/core/table/merkle"
 	"granary/core/table/repair"
 	"granary/core/table/replica"
 	"granary/core/table/rowkey"
@@ -47,6 +48,8 @@ type Report struct {
 	Blocks  block.Inventory
 	Faults  []string // the first FaultsMax
 	Faulty  int64    // number of all faults
+	// RowsMissing is true if rows have vanished, so that reads would take them for absent.
+	RowsMissing bool `json:"-"`
 }
 
 // TableRows is the number of rows in a table.
@@ -57,8 +60,10 @@ type TableRows struct {
 
 // Fault adds a fault.
 func (r *Report) Fault(format string, args ...any) {
+	err := fmt.Errorf(format, args...)
+	r.RowsMissing = r.RowsMissing || errors.Is(err, merkle.ErrRowsMissing)
 	if r.Faulty++; r.Faulty <= FaultsMax {
-		r.Faults = append(r.Faults, fmt.Errorf(format, args...).Error())
+		r.Faults = append(r.Faults, err.Error())
 	}
 }
 

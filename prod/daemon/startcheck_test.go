@@ -3,6 +3,7 @@ package daemon
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -34,6 +35,25 @@ func TestStartWarnsOfDamagedMetadata(t *testing.T) {
 		if rejected := len(faultsOf(t, opts.Config)) > 0; warned != damaged || rejected != damaged {
 			t.Errorf("damaged: %v; check rejects it: %v; status: %s", damaged, rejected, status)
 		}
+	}
+}
+
+// A replica that has lost a row must not vote that the row does not exist, so it does not start.
+func TestReplicaWithMissingRowsDoesNotStart(t *testing.T) {
+	d := trio(t)[0]
+	if _, err := d.node.Buckets().Create(t.Context(), "vanishing", ""); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.StopNow(); err != nil {
+		t.Fatal(err)
+	}
+	forget(t, d.opts, "vanishing")
+	again, err := Start(t.Context(), d.opts)
+	if err == nil {
+		defer again.StopNow()
+	}
+	if !errors.Is(err, errRowsMissing) {
+		t.Errorf("start: %v, want %v", err, errRowsMissing)
 	}
 }
 

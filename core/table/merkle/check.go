@@ -99,13 +99,14 @@ func Check(r kv.Reader, hash Hash) error {
 			faults = append(faults, fmt.Sprintf(format, args...))
 		}
 	}
-	right := 0
+	right, missing := 0, false
 	c := &recounter{hash: hash, emit: func(record []byte, want Digest) {
 		raw := r.Get(record)
 		if raw != nil {
 			right++
 		}
 		if got := decode(raw); raw == nil || got != want {
+			missing = missing || got.Rows > want.Rows
 			fault("digest %x is of %v, should be of %v", record, got, want)
 		}
 	}}
@@ -122,8 +123,15 @@ func Check(r kv.Reader, hash Hash) error {
 	if n == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d digests are not those of the rows: %s", n, strings.Join(faults, "; "))
+	err := fmt.Errorf("%d digests are not those of the rows: %s", n, strings.Join(faults, "; "))
+	if missing || kept > right {
+		return fmt.Errorf("%w: %w", ErrRowsMissing, err)
+	}
+	return err
 }
+
+// ErrRowsMissing is part of the error of Check if the digests count rows that the store does not have.
+var ErrRowsMissing = errors.New("rows are missing")
 
 // CheckRecord checks the encoding of a record of the tree. known is false for other records.
 func CheckRecord(key, value []byte) (known bool, err error) {
