@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"granary/core/codec"
@@ -55,6 +56,29 @@ func (s *Store) PutDelayedRequest(ctx context.Context, r DelayedRequest) error {
 		return err
 	}
 	return s.WriteFile(ctx, delayedFolder+r.ID, raw)
+}
+
+// ClaimDelayedRequest takes a cluster-wide lock for carrying out a request, and confirms at a quorum that the
+// request has not been used or cancelled. The caller deletes the request before it releases the lock.
+//
+// Errors: ErrNoSuchFile if the request is gone; *quorum.Error.
+func (s *Store) ClaimDelayedRequest(ctx context.Context, r DelayedRequest) (release func(), err error) {
+	if release, err = s.Lock(ctx, delayedFolder); err != nil {
+		return nil, err
+	}
+	var stored DelayedRequest
+	row, err := readQuorum(ctx, s, s.rows.files, "file", delayedFolder+r.ID)
+	if err == nil && row.State.Value.Live {
+		err = codec.Unmarshal(row.State.Value.Data, &stored)
+	}
+	if err == nil && stored != r { // a new waiting period has the same ID
+		err = fmt.Errorf("delayed request %.12s: %w", r.ID, ErrNoSuchFile)
+	}
+	if err != nil {
+		release()
+		return nil, err
+	}
+	return release, nil
 }
 
 // DeleteDelayedRequest removes a request. Rounds: 2.

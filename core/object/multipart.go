@@ -86,7 +86,7 @@ func (s *Store) openUpload(ctx context.Context, b bucket.BucketID, k Key, id Upl
 
 func (id UploadID) info(k Key, row uploadRow) UploadInfo {
 	return UploadInfo{Key: k, ID: id, Initiated: row.Created.Time(), Algo: row.Algo, Type: row.Type,
-		Class: ClassOf(row.Headers), Encrypted: row.EncryptedSums != nil}
+		Class: ClassOf(row.Headers), Encrypted: row.EncryptedSums != nil, Lock: row.Lock}
 }
 
 // PutPart stores part n, in place of an earlier part n. That the upload exists is found out while the body is

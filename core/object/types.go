@@ -155,6 +155,7 @@ type UploadInfo struct {
 	Type      string // FULL_OBJECT or COMPOSITE
 	Class     string // storage class of the object to be
 	Encrypted bool   // under a customer's key, which every part needs
+	Lock      Lock   // that the object will have; zero: the bucket's default
 }
 
 // UploadsPage is a page of the uploads in progress, ordered by key, then upload id, with common prefixes in

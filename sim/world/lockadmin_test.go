@@ -12,6 +12,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/bucket"
 	"granary/core/node"
+	"granary/core/rt"
 )
 
 // lockDelay is the waiting period in the tests of this file.
@@ -113,6 +114,31 @@ func TestInvitationWaitsWithObjectLock(t *testing.T) {
 		t.Errorf("status warns about the expired requests %v", ids)
 	}
 	thief.mustWait("POST", "/v1/nodes", "")
+}
+
+// Requests that arrive at the same time, at any nodes, use one waiting period only once.
+func TestWaitIsUsedOnce(t *testing.T) {
+	w, c := withLockedBucket(t)
+	thief := c.newTokenHolder("thief")
+	thief.mustWait("POST", "/v1/nodes", "")
+	w.mustRun(t, lockDelay+time.Second)
+	const requests = 6
+	codes := map[int]int{}
+	c.ok(w.Do(5*time.Minute, func(ctx context.Context) error {
+		return rt.Each(ctx, w.Env, "invite", requests, requests, func(ctx context.Context, i int) error {
+			return w.On(ctx, w.Machines[i%3], func(ctx context.Context, n *node.Node) error {
+				rec, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "POST", "/v1/nodes", nil)
+				r.Header.Set("Authorization", "Bearer "+thief.secret)
+				n.Admin(admin.Config{Facts: func(context.Context) admin.Facts { return admin.Facts{} },
+					ObjectLockDelay: lockDelay}).Guarded().ServeHTTP(rec, r)
+				codes[rec.Code]++
+				return nil
+			})
+		})
+	}))
+	if codes[200] != 1 || codes[409] != requests-1 {
+		t.Errorf("responses by status: %v, want one success and conflicts", codes)
+	}
 }
 
 // Every operation that can reduce copies waits, and a wait for one layout does not cover another.
@@ -253,4 +279,21 @@ func TestRemainingRetentionDaysCondition(t *testing.T) {
 	stranger := &client{t: t, w: c.w, key: bucket.Key{ID: bucket.KeyID(k.ID), Secret: k.Secret}}
 	c.expectCode("stranger", "AccessDenied",
 		stranger.sendWithMD5("PUT", "/photos/k?retention", "<Retention/>"))
+}
+
+// A maximum retention also applies to uploads that were begun before it was set.
+func TestMaximumRetentionOfOpenUpload(t *testing.T) {
+	w, c := withLockedBucket(t)
+	until := w.Env.Wall().AddDate(50, 0, 0).UTC().Format(time.RFC3339)
+	begun := c.do("POST", "/photos/k?uploads", nil, "X-Amz-Object-Lock-Mode", "COMPLIANCE",
+		"X-Amz-Object-Lock-Retain-Until-Date", until)
+	upload := "/photos/k?uploadId=" + regexp.MustCompile(`<UploadId>([^<]+)`).FindStringSubmatch(
+		begun.Body.String())[1]
+	etag := c.expect(200, "PUT", upload+"&partNumber=1", []byte("x")).Header().Get("ETag")
+	answerOf[admin.ObjectLockStatus](c, "PUT", "/v1/object-lock", `{"max_retention_days":90}`)
+	w.mustRun(t, time.Second)
+	c.expectCode("CompleteMultipartUpload", "InvalidRetentionPeriod", c.do("POST", upload,
+		[]byte("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>"+etag+
+			"</ETag></Part></CompleteMultipartUpload>")))
+	c.expect(404, "HEAD", "/photos/k", nil)
 }

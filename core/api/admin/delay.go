@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -73,6 +74,16 @@ func (h *Handler) protect(r request, op operation, run func() error) error {
 				op.text, d.NotBefore.Format(time.RFC3339)),
 			Hint: "repeat it then with the same token, or " + localHint}
 	}
+	release, err := h.Buckets.ClaimDelayedRequest(r.ctx, delayed)
+	if errors.Is(err, bucket.ErrNoSuchFile) {
+		return &Error{Status: http.StatusConflict, Code: "waiting_period",
+			Message: "the waiting period for the request to " + op.text + " has been used or cancelled",
+			Hint:    "repeat the request to start a new one, or " + localHint}
+	}
+	if err != nil {
+		return err
+	}
+	defer release()
 	if err := run(); err != nil {
 		return err
 	}

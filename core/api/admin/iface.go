@@ -112,6 +112,8 @@ type Buckets interface {
 	DelayedRequests() ([]bucket.DelayedRequest, error)
 	// PutDelayedRequest stores one at all nodes.
 	PutDelayedRequest(context.Context, bucket.DelayedRequest) error
+	// ClaimDelayedRequest excludes other uses of one until release is called.
+	ClaimDelayedRequest(context.Context, bucket.DelayedRequest) (release func(), err error)
 	// DeleteDelayedRequest removes one.
 	DeleteDelayedRequest(ctx context.Context, id string) error
 	// SetKeyQuota replaces the quota of an access key, in bytes.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"granary/core/auth"
+	"granary/core/bucket"
 	"granary/core/object"
 )
 
@@ -22,7 +23,15 @@ func (c *call) completeUpload() error {
 		return err
 	}
 	whole.keyed = c.ssec != nil
-	o := object.CompleteOptions{Size: -1, Combine: whole.combine, SSEC: c.ssec}
+	o := object.CompleteOptions{Size: -1, SSEC: c.ssec}
+	o.Combine = func(up object.UploadInfo, parts []object.PartInfo) (object.Sums, error) {
+		if up.Lock.Mode != bucket.NoRetention { // the maximum may have been lowered since the upload began
+			if err := c.h.buckets.CheckRetention(&c.bucket, up.Lock.Date()); err != nil {
+				return object.Sums{}, err
+			}
+		}
+		return whole.combine(up, parts)
+	}
 	if value := c.fields.Get("X-Amz-Mp-Object-Size"); value != "" {
 		size, ok := parseOffset(value)
 		if !ok || size > object.ObjectMax {
