@@ -28,10 +28,10 @@ check: ## formatting, merges, vet, determinism, staticcheck, and the list of lon
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "run gofmt -w on these"; exit 1; }
 	@! git grep -nE '^(<<<<<<<|>>>>>>>) ' || { echo "finish merging these"; exit 1; }
 	$(GO) vet ./...
-	$(GO) build -o $(BIN)/detlint ./sim/cmd/detlint
+	$(GO) build -o $(BIN)/detlint ./sim/tools/detlint
 	$(GO) vet -vettool=$(CURDIR)/$(BIN)/detlint ./...
 	$(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
-	$(GO) run ./sim/cmd/detlint -funcs
+	$(GO) run ./sim/tools/detlint -funcs
 	@$(MAKE) --no-print-directory vulnerabilities
 
 vulnerabilities: ## known ones whose code is in the program, by the public database or the one at GOVULNDB
@@ -156,5 +156,5 @@ reproducible: ## two builds of the last commit are equal: in different folders, 
 	diff -r $$tmp/1 $$tmp/2; cd $$tmp/1; sha256sum *
 
 fuzz: ## every fuzz target until it has had its time, those with the least first
-	$(GO) build -o $(BIN)/fuzz ./sim/cmd/fuzz
+	$(GO) build -o $(BIN)/fuzz ./sim/tools/fuzz
 	$(BIN)/fuzz $(if $(ONLY),-only $(ONLY))

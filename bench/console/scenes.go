@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/bucket"
 	"granary/core/layout"
-	"granary/core/table"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
 	"granary/netsim"
 	"granary/sim/stopwatch"
 	"granary/sim/world"

@@ -18,7 +18,7 @@ import (
 	"granary/bench/cluster"
 	"granary/bench/report"
 	"granary/core/api/k2v/client"
-	"granary/core/auth"
+	"granary/core/s3/auth"
 )
 
 // plan is the size of the measurements.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/auth"
+	"granary/core/s3/auth"
 	"granary/prod/config"
 	"granary/prod/daemon"
 )

@@ -14,9 +14,9 @@ import (
 	"syscall"
 	"testing"
 
-	"granary/core/block"
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/block"
 	"granary/prod/diskfs"
 	"granary/prod/sched"
 	"granary/prod/tcp"

@@ -15,7 +15,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/core/api/k2v/client"
-	"granary/core/auth"
+	"granary/core/s3/auth"
 )
 
 const (

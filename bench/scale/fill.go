@@ -12,9 +12,9 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"granary/bench/cluster"
-	"granary/core/kv"
-	"granary/core/table/merkle"
-	"granary/core/table/rowkey"
+	"granary/core/lib/kv"
+	"granary/core/store/table/merkle"
+	"granary/core/store/table/rowkey"
 	"granary/prod/bolt"
 	"granary/prod/sched"
 )

@@ -11,7 +11,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"granary/core/object"
+	"granary/core/store/object"
 )
 
 // page is the number of entries of a full page of a listing.
@@ -69,7 +69,7 @@ func (b *bench) list(prefix, after, delimiter string, keys, folders int) error {
 }
 
 // upload measures a multipart upload with as many parts as S3 allows. They are tiny, so it ends by an abort:
-// a completion needs 50 GB. BenchmarkTebibyte of core/object has one.
+// a completion needs 50 GB. BenchmarkTebibyte of core/store/object has one.
 func (b *bench) upload(ctx context.Context) error {
 	const key, parts = "upload", object.PartMax
 	id, err := b.client.NewMultipartUpload(ctx, largeBucket, key, minio.PutObjectOptions{})

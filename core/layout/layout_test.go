@@ -12,8 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"granary/core/codec"
-	"granary/core/goldentest"
+	"granary/core/lib/codec"
+	"granary/core/lib/golden"
 	"granary/core/rt"
 )
 
@@ -280,7 +280,7 @@ func TestGoldenHash(t *testing.T) {
 		t.Fatal(err)
 	}
 	out.WriteString(hex.Dump(small))
-	goldentest.Check(t, "testdata/versions.txt", out.String())
+	golden.Check(t, "testdata/versions.txt", out.String())
 }
 
 func bigCluster(nodes, zones int) []Role {

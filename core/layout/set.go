@@ -11,7 +11,7 @@ import (
 //
 // Without Zones a quorum is a number of nodes: Write or Read of them. With Zones it is a number of zones,
 // each with enough of its own nodes. Every write quorum intersects every other one, and every read quorum;
-// core/register's DESIGN.md has the proof.
+// core/cluster/paxos's DESIGN.md has the proof.
 type Set struct {
 	Version uint64
 	Nodes   []rt.NodeID // ascending

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/crdt"
-	"granary/core/hlc"
+	"granary/core/lib/crdt"
+	"granary/core/lib/hlc"
 	"granary/core/rt"
 )
 

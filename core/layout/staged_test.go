@@ -7,9 +7,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"granary/core/codec"
-	"granary/core/crdt/crdttest"
-	"granary/core/hlc"
+	"granary/core/lib/codec"
+	"granary/core/lib/crdt/crdttest"
+	"granary/core/lib/hlc"
 )
 
 func genStaged() *rapid.Generator[Staged] {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/zeebo/blake3"
 
-	"granary/core/codec"
+	"granary/core/lib/codec"
 	"granary/core/rt"
 )
 

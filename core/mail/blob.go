@@ -12,7 +12,7 @@ import (
 	"granary/core/api/k2v/client"
 	"granary/core/mail/mime"
 	"granary/core/rt"
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 )
 
 const (

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"granary/core/api/k2v/client"
-	"granary/core/codec"
+	"granary/core/lib/codec"
 	"granary/core/rt"
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 )
 
 // The kinds of stored values.

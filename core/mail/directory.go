@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"granary/core/api/k2v/client"
-	"granary/core/codec"
+	"granary/core/lib/codec"
 	"granary/core/rt"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"granary/core/api/k2v/client"
-	"granary/core/codec"
+	"granary/core/lib/codec"
 )
 
 // FuzzValues: a row, a record or a tree is refused as damaged, or can be stored again. A claim's UIDs are in

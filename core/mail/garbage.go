@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"granary/core/api/k2v/client"
-	"granary/core/codec"
+	"granary/core/lib/codec"
 	"granary/core/rt"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"granary/core/api/k2v/client"
-	"granary/core/codec"
+	"granary/core/lib/codec"
 	"granary/core/rt"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"granary/core/api/k2v/client"
-	"granary/core/codec"
+	"granary/core/lib/codec"
 )
 
 // usageFor is how long a server believes the usage, as long as that leaves room.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"granary/core/api/k2v/client"
-	"granary/core/codec"
+	"granary/core/lib/codec"
 )
 
 // The sort keys of a mailbox's rows begin so.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"granary/core/api/k2v/client"
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 )
 
 // poll returns the rows that are new to a marker, from a read quorum. It waits for some up to a time.

@@ -2,9 +2,9 @@ package node
 
 import (
 	"granary/core/api/admin"
-	"granary/core/health"
-	"granary/core/restart"
-	"granary/core/verify"
+	"granary/core/service/health"
+	"granary/core/service/restart"
+	"granary/core/service/verify"
 )
 
 // composeAdmin adds the parts that answer operators.

@@ -6,23 +6,23 @@ import (
 	"errors"
 	"fmt"
 
-	"granary/core/block"
-	"granary/core/codec"
-	"granary/core/copier"
-	"granary/core/expiry"
-	"granary/core/health"
-	"granary/core/k2v"
-	"granary/core/kv"
-	"granary/core/membership"
-	"granary/core/migration"
-	"granary/core/register"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
+	"granary/core/cluster/paxos"
+	"granary/core/lib/codec"
+	"granary/core/lib/kv"
 	"granary/core/rt"
-	"granary/core/table"
-	"granary/core/table/merkle"
-	"granary/core/table/repair"
-	"granary/core/table/replica"
-	"granary/core/table/rowkey"
-	"granary/core/verify"
+	"granary/core/service/expiration"
+	"granary/core/service/health"
+	"granary/core/service/replication"
+	"granary/core/service/verify"
+	"granary/core/store/block"
+	"granary/core/store/k2v"
+	"granary/core/store/table"
+	"granary/core/store/table/merkle"
+	"granary/core/store/table/repair"
+	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
 )
 
 // Stopped is a node that does not run, to be checked.
@@ -110,8 +110,8 @@ func (s Stopped) records(report *Report) {
 			return true
 		}
 		for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
-			migration.CheckRecord, register.CheckRecord, k2v.CheckRecord, block.CheckRecord,
-			repair.CheckRecord, replica.CheckRecord, expiry.CheckRecord, copier.CheckRecord,
+			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, block.CheckRecord,
+			repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
 			health.CheckRecord, verify.CheckRecord} {
 			known, err := check(key, value)
 			if err != nil {

@@ -16,32 +16,32 @@ import (
 	k2vapi "granary/core/api/k2v"
 	"granary/core/api/s3"
 	"granary/core/api/web"
-	"granary/core/auth"
-	"granary/core/block"
-	"granary/core/bucket"
-	"granary/core/codec"
-	"granary/core/copier"
-	"granary/core/expiry"
-	"granary/core/fair"
-	"granary/core/health"
-	"granary/core/hlc"
-	"granary/core/job"
-	"granary/core/k2v"
-	"granary/core/kv"
-	"granary/core/lifecycle"
-	"granary/core/membership"
-	"granary/core/migration/mover"
-	"granary/core/notify"
-	"granary/core/object"
-	"granary/core/outbound"
-	"granary/core/quorum"
-	"granary/core/quota"
-	"granary/core/register"
-	"granary/core/restart"
-	"granary/core/rpc"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/paxos"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/codec"
+	"granary/core/lib/hlc"
+	"granary/core/lib/job"
+	"granary/core/lib/kv"
+	"granary/core/lib/limit"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/table"
-	"granary/core/verify"
+	"granary/core/rt/outbound"
+	"granary/core/s3/auth"
+	"granary/core/s3/lifecycle"
+	"granary/core/service/expiration"
+	"granary/core/service/health"
+	"granary/core/service/notification"
+	"granary/core/service/quota"
+	"granary/core/service/rebalance"
+	"granary/core/service/replication"
+	"granary/core/service/restart"
+	"granary/core/service/verify"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/k2v"
+	"granary/core/store/object"
+	"granary/core/store/table"
 )
 
 // Local keys of this package.
@@ -91,7 +91,7 @@ type Config struct {
 	Program membership.Program
 	// Encrypted says that KV and Disk encrypt what they store.
 	Encrypted bool
-	Rates     *fair.Rates // of each client; nil: no limit
+	Rates     *limit.Rates // of each client; nil: no limit
 	// Outbound reaches servers outside of the cluster.
 	Outbound outbound.Client
 	// BucketsMax is as s3.Config has it.
@@ -121,17 +121,17 @@ type Node struct {
 	cluster   *membership.Cluster
 	quorum    *quorum.Engine
 	tables    *table.Tables
-	registers *register.Registers
-	mover     *mover.Mover
+	registers *paxos.Registers
+	mover     *rebalance.Mover
 	blocks    *block.Store
 	buckets   *bucket.Store
 	objects   *object.Store
 	items     *k2v.Store
 	quotas    *quota.Keeper
 	jobs      *job.Registry
-	expiry    *expiry.Worker
-	notify    *notify.Worker
-	copier    *copier.Worker
+	expiry    *expiration.Worker
+	notify    *notification.Worker
+	copier    *replication.Worker
 	health    *health.Monitor
 	verifier  *verify.Verifier
 	permits   *restart.Permits
@@ -220,12 +220,12 @@ func (n *Node) compose(c Config) error {
 	n.blocks = block.New(block.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables,
 		Rows: rows.blocks, Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group,
 		Jobs: n.jobs, RemoveDelay: c.RemoveDelay, Compress: c.Compress, Spool: c.Spool, Room: n.room(nil)})
-	n.registers = register.New(register.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.StampOf,
+	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.StampOf,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows.objects, Blocks: n.blocks,
 		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
 		LifecycleDay: c.LifecycleDay})
-	n.mover = mover.New(mover.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables,
+	n.mover = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables,
 		Registers: n.registers, Blocks: n.blocks, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs})
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.store.ID,
@@ -235,11 +235,11 @@ func (n *Node) compose(c Config) error {
 		Registers: n.registers, Clock: n.clock, Group: n.group,
 		Objects: contents{n.objects, n.items}})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
-	n.expiry = expiry.New(expiry.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
+	n.expiry = expiration.New(expiration.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay})
-	n.notify = notify.New(notify.Config{Env: env, Objects: n.objects, Buckets: n.buckets,
+	n.notify = notification.New(notification.Config{Env: env, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region})
-	n.copier = copier.New(copier.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
+	n.copier = replication.New(replication.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound, Jobs: n.jobs})
 	n.composeAdmin(c)
 	documents := intake.NewBudget(c.Env)
@@ -460,10 +460,10 @@ func (n *Node) Objects() *object.Store { return n.objects }
 func (n *Node) Quotas() *quota.Keeper { return n.quotas }
 
 // Notify returns the job that tells webhooks of changes.
-func (n *Node) Notify() *notify.Worker { return n.notify }
+func (n *Node) Notify() *notification.Worker { return n.notify }
 
 // Copier copies buckets to other stores.
-func (n *Node) Copier() *copier.Worker { return n.copier }
+func (n *Node) Copier() *replication.Worker { return n.copier }
 
 // Jobs returns the node's background work.
 func (n *Node) Jobs() *job.Registry { return n.jobs }

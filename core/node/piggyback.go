@@ -3,9 +3,9 @@ package node
 import (
 	"time"
 
-	"granary/core/codec"
-	"granary/core/membership"
-	"granary/core/rpc"
+	"granary/core/cluster/membership"
+	"granary/core/lib/codec"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 

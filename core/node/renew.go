@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
-	"granary/core/block"
-	"granary/core/codec"
-	"granary/core/kv"
+	"granary/core/lib/codec"
+	"granary/core/lib/kv"
 	"granary/core/rt"
+	"granary/core/store/block"
 )
 
 // Renew gives a store that was restored from a copy a new identity. By that, peers tell it from the original,

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"granary/core/block"
-	"granary/core/codec"
-	"granary/core/kv"
-	"granary/core/membership"
+	"granary/core/cluster/membership"
+	"granary/core/lib/codec"
+	"granary/core/lib/kv"
+	"granary/core/store/block"
 )
 
 // keyCommits is the key of the store's number of updates.

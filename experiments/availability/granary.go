@@ -7,8 +7,8 @@ import (
 	"io"
 	"net/http"
 
-	"granary/core/auth"
-	"granary/core/bucket"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
 	"granary/experiments/baseline/site"
 	"granary/netsim"
 	"granary/sim/workload/wire"

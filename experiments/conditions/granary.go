@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/auth"
-	"granary/core/bucket"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
 	"granary/netsim"
 	"granary/sim/workload/wire"
 	"granary/sim/world"

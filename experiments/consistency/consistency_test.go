@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/table"
+	"granary/core/store/table"
 )
 
 // TestSameBytesEveryTime: a run is a function of its seed.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"granary/core/table"
+	"granary/core/store/table"
 )
 
 // params are the numbers of a run.

@@ -10,10 +10,10 @@ import (
 	"strconv"
 	"time"
 
-	"granary/core/auth"
-	"granary/core/bucket"
 	"granary/core/rt"
-	"granary/core/table"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
 	"granary/netsim"
 	"granary/sim/workload/wire"
 	"granary/sim/world"

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"granary/core/api/k2v/client"
-	"granary/core/auth"
 	"granary/core/rt"
+	"granary/core/s3/auth"
 	"granary/netsim"
 	"granary/sim/world"
 )

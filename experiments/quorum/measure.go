@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/netsim"
 	"granary/sim/check"

@@ -1,5 +1,6 @@
 // Command rebalance measures what clients see while the layout changes. It compares four variants: all steps
-// of core/migration; no fences; no fences and no lease of core/table; and new nodes that count as in sync at
+// of core/cluster/migration; no fences; no fences and no lease of core/store/table; and new nodes that count as
+// in sync at
 // once. README.md has the question, what was expected, and the verdict.
 //
 //	go run ./experiments/rebalance

@@ -22,9 +22,9 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"granary/core/bucket"
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 	"granary/prod/inbound"
 )
 
@@ -74,8 +74,8 @@ type Certificates struct {
 	config *certmagic.Config
 	issuer *certmagic.ACMEIssuer
 
-	waiting *fair.Semaphore
-	orders  *fair.Limiter // by name, in seconds
+	waiting *limit.Semaphore
+	orders  *limit.Limiter // by name, in seconds
 	tenants *tenantLimits
 }
 
@@ -93,8 +93,8 @@ func New(o Options) (*Certificates, error) {
 	}
 	log := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zapcore.EncoderConfig{MessageKey: "message",
 		NameKey: "of"}), zapcore.AddSync(o.Log), zap.WarnLevel))
-	c := &Certificates{waiting: fair.NewSemaphore(o.Env, waitingMax),
-		orders: fair.NewLimiter(o.Env, 1, ordersMax*orderCost), tenants: newTenantLimits(o)}
+	c := &Certificates{waiting: limit.NewSemaphore(o.Env, waitingMax),
+		orders: limit.NewLimiter(o.Env, 1, ordersMax*orderCost), tenants: newTenantLimits(o)}
 	decide := func(ctx context.Context, name string) error {
 		_, err := o.Allow(ctx, name)
 		return err
@@ -139,7 +139,7 @@ func (c *Certificates) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error)
 	if c.ready(hello) {
 		return c.config.GetCertificate(hello)
 	}
-	client := fair.Client{Address: inbound.Network(hello.Conn.RemoteAddr()).String()}
+	client := limit.Client{Address: inbound.Network(hello.Conn.RemoteAddr()).String()}
 	if !c.waiting.TryShare(client, 1) {
 		return nil, errWaiting
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/caddyserver/certmagic"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // prefix begins the names of the files.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/caddyserver/certmagic"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 )
 
 const (
@@ -31,7 +31,7 @@ const (
 // account.
 type tenantLimits struct {
 	Options
-	orders *fair.Limiter // in seconds
+	orders *limit.Limiter // in seconds
 }
 
 // orderedName is an entry of namesFile.
@@ -42,7 +42,7 @@ type orderedName struct {
 }
 
 func newTenantLimits(o Options) *tenantLimits {
-	return &tenantLimits{Options: o, orders: fair.NewLimiter(o.Env, 1, tenantOrdersMax*orderCost)}
+	return &tenantLimits{Options: o, orders: limit.NewLimiter(o.Env, 1, tenantOrdersMax*orderCost)}
 }
 
 // admitOrder counts an order, or returns why it must not be placed.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"granary/core/kv"
+	"granary/core/lib/kv"
 	"granary/prod/encryption"
 )
 

@@ -15,9 +15,9 @@ import (
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 
-	"granary/core/kv"
-	"granary/core/kv/group"
-	"granary/core/kv/keysum"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/group"
+	"granary/core/lib/kv/keysum"
 	"granary/core/rt"
 	"granary/prod/durable"
 	"granary/prod/encryption"

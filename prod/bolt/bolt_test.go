@@ -16,9 +16,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.etcd.io/bbolt"
 
-	"granary/core/kv"
-	"granary/core/kv/kvtest"
-	"granary/core/kv/overlay"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/kvtest"
+	"granary/core/lib/kv/overlay"
 	"granary/core/rt"
 	"granary/prod/encryption"
 	"granary/prod/sched"

@@ -10,7 +10,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"granary/core/kv"
+	"granary/core/lib/kv"
 	"granary/prod/wal"
 )
 

@@ -6,8 +6,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"granary/core/kv"
-	"granary/core/kv/overlay"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/overlay"
 	"granary/core/rt"
 	"granary/prod/point"
 	"granary/prod/wal"

@@ -7,9 +7,9 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"granary/core/kv"
-	"granary/core/kv/keysum"
-	"granary/core/kv/overlay"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/keysum"
+	"granary/core/lib/kv/overlay"
 	"granary/prod/point"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/pingcap/failpoint"
 
-	"granary/core/kv"
-	"granary/core/kv/overlay"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/overlay"
 	"granary/core/rt"
 	"granary/prod/point"
 	"granary/prod/sched"

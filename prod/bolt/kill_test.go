@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"granary/core/kv"
+	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/prod/sched"
 )

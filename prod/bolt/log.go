@@ -7,8 +7,8 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"granary/core/kv"
-	"granary/core/kv/overlay"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/overlay"
 	"granary/prod/wal"
 )
 

@@ -1,7 +1,7 @@
 package bolt
 
 import (
-	"granary/core/kv"
+	"granary/core/lib/kv"
 	"granary/prod/encryption"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"granary/core/kv/keysum"
+	"granary/core/lib/kv/keysum"
 	"granary/prod/durable"
 )
 

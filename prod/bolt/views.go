@@ -6,8 +6,8 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"granary/core/kv"
-	"granary/core/kv/overlay"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/overlay"
 )
 
 // views hands out the state after the last durable commit: a snapshot of the file, and the writes that it

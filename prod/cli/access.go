@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
-	"granary/core/policy"
+	"granary/core/s3/policy"
 )
 
 // editPolicy changes a bucket's policy and shows the bucket.

@@ -13,8 +13,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"granary/core/api/admin"
-	"granary/core/policy"
-	"granary/core/website"
+	"granary/core/s3/policy"
+	"granary/core/s3/website"
 )
 
 type applyCmd struct {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/goldentest"
+	"granary/core/lib/golden"
 	"granary/prod/encryption"
 )
 
@@ -465,7 +465,7 @@ func TestGolden(t *testing.T) {
 			for _, line := range api.asked {
 				got += "-- asked " + line + "\n"
 			}
-			goldentest.Check(t, filepath.Join("testdata", name+".txt"),
+			golden.Check(t, filepath.Join("testdata", name+".txt"),
 				strings.ReplaceAll(got, server.URL, "URL"))
 		})
 	}

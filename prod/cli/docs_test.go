@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/policy"
+	"granary/core/s3/policy"
 )
 
 var (

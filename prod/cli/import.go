@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/outbound"
-	"granary/core/s3client"
+	"granary/core/rt/outbound"
+	s3client "granary/core/s3/client"
 	"granary/prod/config"
 	"granary/prod/importer"
 )

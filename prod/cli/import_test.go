@@ -16,7 +16,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/tags"
 
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 )
 
 // devStoreIn starts a --dev store in a folder, and returns clients of a bucket of it.

@@ -10,7 +10,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	k2v "granary/core/api/k2v/client"
-	"granary/core/auth"
+	"granary/core/s3/auth"
 )
 
 // k2vCmd are the commands about items.

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	k2v "granary/core/api/k2v/client"
-	"granary/core/auth"
 	"granary/core/mail"
 	"granary/core/rt"
-	"granary/core/s3client"
+	"granary/core/s3/auth"
+	s3client "granary/core/s3/client"
 	"granary/prod/config"
 	"granary/prod/daemon"
 	"granary/prod/inbound"

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 )
 
 // objectVersion is a version of an object, as --json prints it.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 )
 
 // TestStatesAt: of each key, the newest version up to the time counts.

@@ -20,7 +20,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"granary/core/membership"
+	"granary/core/cluster/membership"
 )
 
 // asProgram makes the test binary be the program.

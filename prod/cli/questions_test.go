@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/goldentest"
+	"granary/core/lib/golden"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
 	"granary/netsim"
 	"granary/sim/world"
 )
@@ -133,7 +133,7 @@ func TestQuestions(t *testing.T) {
 	for _, name := range []string{"healthy", "site-down", "disk-lost", "layout-changing", "all-at-once"} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join("testdata", "questions", name+".txt")
-			goldentest.Check(t, path, goldentest.Replay(t, path, newTroubled(t).do))
+			golden.Check(t, path, golden.Replay(t, path, newTroubled(t).do))
 		})
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 )
 
 // TestImportReadThrough: an object is visible before its copy. What a client writes while the copy is under

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"granary/core/api/admin"
-	"granary/core/lifecycle"
+	"granary/core/s3/lifecycle"
 	"granary/prod/config"
 	"granary/prod/encryption"
 )

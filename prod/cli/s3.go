@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"granary/core/rt"
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 	"granary/prod/outbound"
 	"granary/prod/sched"
 )

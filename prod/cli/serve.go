@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/membership"
+	"granary/core/cluster/membership"
 	"granary/prod/config"
 	"granary/prod/daemon"
 )

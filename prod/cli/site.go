@@ -18,8 +18,8 @@ import (
 	"strings"
 	"sync"
 
-	"granary/core/policy"
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
+	"granary/core/s3/policy"
 )
 
 // siteWorkers is how many files are sent at a time.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"granary/core/api/admin"
-	"granary/core/health"
+	"granary/core/service/health"
 )
 
 type usageCmd struct {

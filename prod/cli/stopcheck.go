@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/restart"
+	"granary/core/service/restart"
 )
 
 type nodeStopCheckCmd struct {

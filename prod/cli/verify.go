@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"granary/core/api/admin"
-	"granary/core/verify"
+	"granary/core/service/verify"
 )
 
 type verifyCmd struct {

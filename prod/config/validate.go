@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"granary/core/auth"
+	"granary/core/s3/auth"
 )
 
 // Bounds of values.

@@ -22,7 +22,7 @@ import (
 	"github.com/miekg/dns"
 	"golang.org/x/net/http2"
 
-	"granary/core/website"
+	"granary/core/s3/website"
 	"granary/prod/config"
 )
 

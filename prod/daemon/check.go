@@ -5,9 +5,9 @@ import (
 	"errors"
 	"io/fs"
 
-	"granary/core/block"
-	"granary/core/kv"
+	"granary/core/lib/kv"
 	"granary/core/node"
+	"granary/core/store/block"
 	"granary/prod/bolt"
 	"granary/prod/config"
 	"granary/prod/diskfs"

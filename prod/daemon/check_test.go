@@ -11,7 +11,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"granary/core/kv"
+	"granary/core/lib/kv"
 	"granary/prod/bolt"
 	"granary/prod/config"
 	"granary/prod/sched"

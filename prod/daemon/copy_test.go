@@ -11,7 +11,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"granary/core/copier"
+	"granary/core/service/replication"
 )
 
 // TestCopyToAnotherStore copies a bucket from one store to another one, over loopback.
@@ -49,7 +49,7 @@ func TestCopyToAnotherStore(t *testing.T) {
 			t.Errorf("%s: %+v, %v, want ETag %s", key, info, err, etag)
 		}
 	}
-	if job := here.node.Jobs().Find(copier.Job).State(); job.Error != "" {
+	if job := here.node.Jobs().Find(replication.Job).State(); job.Error != "" {
 		t.Errorf("%+v", job)
 	}
 	if text := fmt.Sprint(here.opts.Log); strings.Contains(text, there.Dev().Secret) {

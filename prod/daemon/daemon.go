@@ -18,15 +18,15 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/audit"
 	"granary/core/api/console"
-	"granary/core/auth"
-	"granary/core/fair"
-	"granary/core/kv/keysum"
-	"granary/core/lifecycle"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/kv/keysum"
+	"granary/core/lib/limit"
 	"granary/core/node"
-	"granary/core/object"
-	"granary/core/quorum"
 	"granary/core/rt"
-	"granary/core/table"
+	"granary/core/s3/auth"
+	"granary/core/s3/lifecycle"
+	"granary/core/store/object"
+	"granary/core/store/table"
 	"granary/prod/acme"
 	"granary/prod/bolt"
 	"granary/prod/config"
@@ -176,7 +176,7 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 		Reserved: reservedHosts(c), SiteURL: d.WebURL(), ValueMax: int(c.K2V.ValueMax),
 		Room: d.room.check, GC: gc, RemoveDelay: min(10*time.Minute, gc.Every),
 		Audit: d.noted, Encrypted: d.folder.key != nil,
-		Rates:      fair.NewRates(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
+		Rates:      limit.NewRates(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
 		BucketsMax: c.S3.BucketsMax, Outbound: outbound.New(), Program: d.program(), Restart: d.restarter(),
 		LifecycleDay: lifecycle.Day(c.Dev.LifecycleDay),
 		RolledBack:   func(err error) { d.failed <- err }})

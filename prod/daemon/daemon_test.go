@@ -19,8 +19,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"granary/core/bucket"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 	"granary/prod/config"
 )
 

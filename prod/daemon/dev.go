@@ -12,9 +12,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"granary/core/bucket"
 	"granary/core/layout"
 	"granary/core/node"
+	"granary/core/store/bucket"
 )
 
 // DevBucket is the bucket that a --dev store begins with.

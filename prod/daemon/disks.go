@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"granary/core/api/admin"
-	"granary/core/block"
-	"granary/core/block/array"
+	"granary/core/store/block"
+	"granary/core/store/block/array"
 	"granary/prod/config"
 	"granary/prod/diskfs"
 	"granary/prod/encryption"

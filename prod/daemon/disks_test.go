@@ -15,7 +15,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"granary/core/api/admin"
-	"granary/core/membership"
+	"granary/core/cluster/membership"
 	"granary/prod/config"
 )
 

@@ -19,9 +19,9 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 
-	"granary/core/bucket"
-	"granary/core/k2v"
 	"granary/core/layout"
+	"granary/core/store/bucket"
+	"granary/core/store/k2v"
 	"granary/prod/config"
 	"granary/prod/encryption"
 	"granary/prod/tcp"

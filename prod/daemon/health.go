@@ -3,8 +3,8 @@ package daemon
 import (
 	"math"
 
-	"granary/core/health"
-	"granary/core/verify"
+	"granary/core/service/health"
+	"granary/core/service/verify"
 	"granary/prod/telemetry"
 )
 

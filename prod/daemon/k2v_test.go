@@ -9,10 +9,10 @@ import (
 
 	"granary/core/api/k2v/client"
 	"granary/core/api/k2v/k2vtest"
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/cors"
 	"granary/core/layout"
+	"granary/core/s3/auth"
+	"granary/core/s3/cors"
+	"granary/core/store/bucket"
 	"granary/prod/config"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"granary/core/block"
+	"granary/core/store/block"
 )
 
 // A block that every member has is not marked lost, in whatever order the answers arrive. With -race this

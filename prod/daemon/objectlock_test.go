@@ -10,7 +10,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // Once a bucket has object lock, a token must wait for the configured time to invite a machine. The socket

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/block"
-	"granary/core/kv"
+	"granary/core/lib/kv"
 	"granary/core/node"
+	"granary/core/store/block"
 	"granary/prod/bolt"
 	"granary/prod/config"
 	"granary/prod/durable"

@@ -13,8 +13,8 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"granary/core/api/k2v/client"
-	"granary/core/auth"
-	"granary/core/bucket"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
 )
 
 // TestRevocationEndsTransfers: when a key is revoked, its requests end that wait for an item to change, and

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"granary/core/kv"
-	"granary/core/table"
+	"granary/core/lib/kv"
+	"granary/core/store/table"
 	"granary/prod/diskfs"
 )
 

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/block"
-	"granary/core/job"
+	"granary/core/lib/job"
 	"granary/core/rt"
+	"granary/core/store/block"
 	"granary/prod/bolt"
 	"granary/prod/diskfs"
 	"granary/prod/durable"

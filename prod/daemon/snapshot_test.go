@@ -12,9 +12,9 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"granary/core/block"
-	"granary/core/job"
-	"granary/core/kv"
+	"granary/core/lib/job"
+	"granary/core/lib/kv"
+	"granary/core/store/block"
 	"granary/prod/bolt"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/kv"
+	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/core/rt"
 	"granary/prod/bolt"

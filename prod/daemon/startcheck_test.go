@@ -12,10 +12,10 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"granary/core/kv"
-	"granary/core/kv/keysum"
-	"granary/core/table"
-	"granary/core/table/rowkey"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/keysum"
+	"granary/core/store/table"
+	"granary/core/store/table/rowkey"
 	"granary/prod/bolt"
 )
 

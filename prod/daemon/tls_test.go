@@ -22,7 +22,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 	"granary/prod/config"
 )
 

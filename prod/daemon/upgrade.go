@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"os"
 
-	"granary/core/job"
-	"granary/core/kv"
-	"granary/core/membership"
+	"granary/core/cluster/membership"
+	"granary/core/lib/job"
+	"granary/core/lib/kv"
 )
 
 // upgradesKept is how many snapshots of upgrades stay. With two, going back does not remove the one from

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"granary/core/api/web"
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/prod/acme"
 	"granary/prod/config"
 	"granary/prod/inbound"
@@ -55,7 +55,7 @@ func (d *Daemon) serveWeb() {
 	if d.listeners.web == nil {
 		return
 	}
-	streams := fair.NewSemaphore(d.env, int64(d.opts.Config.S3.ConnectionsMax))
+	streams := limit.NewSemaphore(d.env, int64(d.opts.Config.S3.ConnectionsMax))
 	s := d.server("web", boundStreams(d.node.Web(), streams), d.opts.Config.S3)
 	s.Protocols.SetHTTP2(true)
 	// Go's defaults let each connection hold 2 MiB. A site takes no bodies.
@@ -92,10 +92,10 @@ func limitHTTP2(conf *tls.Config) {
 
 // boundStreams lets each request by HTTP/2 take a place, since one connection carries many. A request
 // without one is reset: an answer would wait for a client that does not read.
-func boundStreams(next http.Handler, places *fair.Semaphore) http.Handler {
+func boundStreams(next http.Handler, places *limit.Semaphore) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor == 2 {
-			client := fair.Of(fair.Arrived(r))
+			client := limit.Of(limit.Arrived(r))
 			if !places.TryShare(client, 1) {
 				panic(http.ErrAbortHandler)
 			}

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"granary/core/api/audit"
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/rt"
-	"granary/core/website"
+	"granary/core/s3/website"
 	"granary/prod/sched"
 )
 
@@ -102,7 +102,7 @@ func TestStreamsAreBounded(t *testing.T) {
 		if served[next[1]+":1"] == 0 {
 			ask(next[1])
 		}
-	}), fair.NewSemaphore(sched.New(rt.NodeID{}, sched.Options{}), 8))
+	}), limit.NewSemaphore(sched.New(rt.NodeID{}, sched.Options{}), 8))
 	ask(next[0])
 	ask(next[0]) // all places are free again
 	if want := map[string]int{"192.0.2.1:1": 8, "192.0.2.2:1": 1}; !maps.Equal(served, want) {

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/block"
-	"granary/core/block/array"
-	"granary/core/block/disktest"
 	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/block/array"
+	"granary/core/store/block/disktest"
 	"granary/prod/sched"
 )
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"granary/core/block"
+	"granary/core/store/block"
 )
 
 // BenchmarkDisk writes and reads with syncs, as shipped.

@@ -8,7 +8,7 @@ import (
 	"os"
 	"sync"
 
-	"granary/core/block"
+	"granary/core/store/block"
 	"granary/prod/encryption"
 )
 

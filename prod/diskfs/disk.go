@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/block"
 	"granary/core/rt"
+	"granary/core/store/block"
 	"granary/prod/encryption"
 )
 

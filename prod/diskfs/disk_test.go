@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/block"
-	"granary/core/block/disktest"
 	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/block/disktest"
 	"granary/prod/encryption"
 	"granary/prod/sched"
 )

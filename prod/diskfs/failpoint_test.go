@@ -17,9 +17,9 @@ import (
 
 	"github.com/pingcap/failpoint"
 
-	"granary/core/block"
-	"granary/core/block/disktest"
 	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/block/disktest"
 	"granary/prod/point"
 	"granary/prod/sched"
 )

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"syscall"
 
-	"granary/core/block"
 	"granary/core/rt"
+	"granary/core/store/block"
 )
 
 // Kinds of errors of Open, for errors.Is, beside those of block.Disk.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"granary/core/block"
+	"granary/core/store/block"
 	"granary/prod/sched"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"granary/core/block"
+	"granary/core/store/block"
 )
 
 // Spool implements block.Spool. Spool files leave the reserve free, even if all open ones grow to a whole

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"granary/core/block"
+	"granary/core/store/block"
 )
 
 // TestSpool: a spool file keeps what is written to it, and has no name that a crash could leave behind. All

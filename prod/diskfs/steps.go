@@ -7,7 +7,7 @@ import (
 	"os"
 	"syscall"
 
-	"granary/core/block"
+	"granary/core/store/block"
 	"granary/prod/durable"
 	"granary/prod/point"
 )

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 )
 
 // missing returns the versions of a key that are to be copied, the oldest first.

@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"slices"
 
-	"granary/core/job"
-	"granary/core/s3client"
+	"granary/core/lib/job"
+	s3client "granary/core/s3/client"
 )
 
 // bring copies the versions of a key that are missing.

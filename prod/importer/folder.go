@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 )
 
 // Folder is a folder of files. Their paths are the keys, with slashes.

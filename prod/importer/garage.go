@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/outbound"
+	"granary/core/rt/outbound"
 )
 
 // Bounds of one request to Garage.

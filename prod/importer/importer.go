@@ -17,9 +17,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/job"
+	"granary/core/lib/job"
 	"granary/core/rt"
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 	"granary/prod/config"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"granary/core/rt"
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 	"granary/prod/sched"
 )
 

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"granary/core/job"
-	"granary/core/s3client"
+	"granary/core/lib/job"
+	s3client "granary/core/s3/client"
 )
 
 const (

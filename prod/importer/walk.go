@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
 )
 
 // versionsMax bounds the versions of a key.

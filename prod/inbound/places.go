@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/rt"
 )
 
@@ -217,7 +217,7 @@ func (p *Places) report(metric string) {
 }
 
 // Network returns what counts as the one address of a connection's end, zero if it has none.
-func Network(a net.Addr) netip.Prefix { return fair.Network(addrOf(a)) }
+func Network(a net.Addr) netip.Prefix { return limit.Network(addrOf(a)) }
 
 // addrOf returns the address of an IP connection, otherwise the zero one.
 func addrOf(a net.Addr) netip.Addr {

@@ -12,12 +12,12 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/k2v"
 	"granary/core/api/k2v/client"
-	"granary/core/auth"
-	"granary/core/bucket"
 	"granary/core/mail"
-	"granary/core/outbound"
 	"granary/core/rt"
-	"granary/core/s3client"
+	"granary/core/rt/outbound"
+	"granary/core/s3/auth"
+	s3client "granary/core/s3/client"
+	"granary/core/store/bucket"
 )
 
 // Gateway takes the requests of a mail store to the endpoints of its node, without a socket. It signs them

@@ -10,7 +10,7 @@ import (
 
 	"github.com/emersion/go-smtp"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/prod/inbound"
 )
 
@@ -80,7 +80,7 @@ func (l *lmtpSession) Reset() {
 // LMTPData implements smtp.LMTPSession.
 func (l *lmtpSession) LMTPData(r io.Reader, status smtp.StatusCollector) error {
 	s, e := l.server, l.envelope()
-	return s.reply(s.receive(fair.Client{}, r, func(ctx context.Context, message []byte) error {
+	return s.reply(s.receive(limit.Client{}, r, func(ctx context.Context, message []byte) error {
 		return s.deliver(ctx, e, message, func(i int, err error) { status.SetStatus(e.to[i].address, err) })
 	}))
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"granary/core/api/audit"
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/inbound"
@@ -65,7 +65,7 @@ func (s *Server) checkPassword(ctx context.Context, c net.Conn, address, passwor
 	account *mail.Account, err error) {
 	network := inbound.Network(c.RemoteAddr()).String()
 	verify := func(client string) (err error) {
-		account, err = s.Store.Login(fair.With(ctx, fair.Client{Address: client}), address, password)
+		account, err = s.Store.Login(limit.With(ctx, limit.Client{Address: client}), address, password)
 		return err
 	}
 	if local(c) {
@@ -73,7 +73,7 @@ func (s *Server) checkPassword(ctx context.Context, c net.Conn, address, passwor
 		return account, err
 	}
 	err = s.guesses.try(ctx, network, func() error {
-		user, _, err := s.identify(fair.With(ctx, fair.Client{Address: network}), address)
+		user, _, err := s.identify(limit.With(ctx, limit.Client{Address: network}), address)
 		switch {
 		case err != nil:
 			return err
@@ -146,7 +146,7 @@ func (f *familiarNetworks) add(user, network string) {
 
 // guesses limits the wrong passwords of each client. Safe for concurrent use.
 type guesses struct {
-	failures *fair.Limiter
+	failures *limit.Limiter
 	mu       sync.Mutex
 	turns    map[string]*turns // of the clients that are logging in
 }
@@ -159,7 +159,7 @@ type turns struct {
 
 // newGuesses returns a limit of burst wrong passwords at once, and then one in each failureCost.
 func newGuesses(env rt.Env, burst int) *guesses {
-	return &guesses{failures: fair.NewLimiter(env, 1, time.Duration(burst-1)*failureCost),
+	return &guesses{failures: limit.NewLimiter(env, 1, time.Duration(burst-1)*failureCost),
 		turns: map[string]*turns{}}
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/prod/config"
 )
 
@@ -70,7 +70,7 @@ func (r *Relay) dial(ctx context.Context, host string) (*smtp.Client, error) {
 type relaying struct {
 	*Relay
 	host   string
-	places *fair.Semaphore
+	places *limit.Semaphore
 	client atomic.Pointer[relayClient] // nil outside of a transaction
 }
 
@@ -84,7 +84,7 @@ var errNoTransaction = errors.New("the transaction at the relay has ended")
 
 func (r *relaying) begin(ctx context.Context, user, from string, o *smtp.MailOptions) error {
 	r.end()
-	client := fair.Client{Credential: user}
+	client := limit.Client{Credential: user}
 	if !r.places.TryShare(client, 1) {
 		return refusal(452, 4, 5, "too many messages are being sent: try again")
 	}

@@ -22,11 +22,11 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/k2v/client"
-	"granary/core/auth"
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	coremail "granary/core/mail"
 	"granary/core/rt"
-	"granary/core/s3client"
+	"granary/core/s3/auth"
+	s3client "granary/core/s3/client"
 	"granary/prod/config"
 	"granary/prod/daemon"
 	"granary/prod/inbound"
@@ -68,10 +68,10 @@ type rig struct {
 	trust  *tls.Config // of clients
 	down   atomic.Bool // no request reaches the node
 
-	stretchedFor atomic.Value // the fair.Client of the latest password check
+	stretchedFor atomic.Value // the limit.Client of the latest password check
 }
 
-func (r *rig) noteClient(ctx context.Context) { r.stretchedFor.Store(fair.Of(ctx)) }
+func (r *rig) noteClient(ctx context.Context) { r.stretchedFor.Store(limit.Of(ctx)) }
 
 // importMailKey creates the access key of mail, with a known secret.
 func importMailKey(t *testing.T, d *daemon.Daemon) daemon.Credentials {

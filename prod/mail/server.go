@@ -12,7 +12,7 @@ import (
 	"github.com/emersion/go-smtp"
 
 	"granary/core/api/audit"
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/mail"
 	"granary/core/mail/imap"
 	"granary/core/rt"
@@ -48,9 +48,9 @@ type Server struct {
 	imap       *imap.Server
 	lmtp       *smtp.Server
 	submission *smtp.Server
-	guesses    *guesses        // by client
-	memory     *fair.Semaphore // for messages in hand, in bytes
-	relayed    *fair.Semaphore // transactions at the relay
+	guesses    *guesses         // by client
+	memory     *limit.Semaphore // for messages in hand, in bytes
+	relayed    *limit.Semaphore // transactions at the relay
 
 	sessions   *rt.Group // the listeners, and the connections of IMAP
 	background *rt.Group // the work of the store
@@ -70,8 +70,8 @@ func New(c Config) *Server {
 		c.Audit = func(audit.Entry) {}
 	}
 	s := &Server{Config: c, guesses: newGuesses(c.Env, failuresMax),
-		accountGuesses: newGuesses(c.Env, accountFailuresMax), relayed: fair.NewSemaphore(c.Env, relayedMax),
-		memory:     fair.NewSemaphore(c.Env, max(memoryMin, memoryMessages*c.Store.MessageMax())),
+		accountGuesses: newGuesses(c.Env, accountFailuresMax), relayed: limit.NewSemaphore(c.Env, relayedMax),
+		memory:     limit.NewSemaphore(c.Env, max(memoryMin, memoryMessages*c.Store.MessageMax())),
 		background: rt.NewGroup(c.Env, c.Env.Background())}
 	s.stopping, s.stop = c.Env.WithCancel(c.Env.Background())
 	s.sessions = rt.NewGroup(c.Env, s.stopping)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/emersion/go-smtp"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/mail"
 	"granary/core/rt"
 )
@@ -128,7 +128,7 @@ func (s *Server) ask(f func(context.Context) error) error {
 }
 
 // receive reads a message, and gives it to use. Its memory counts against the share of a client meanwhile.
-func (s *Server) receive(client fair.Client, r io.Reader, use func(context.Context, []byte) error) error {
+func (s *Server) receive(client limit.Client, r io.Reader, use func(context.Context, []byte) error) error {
 	var pieces [][]byte
 	defer func() { s.memory.Release(client, int64(len(pieces))*memoryStep) }()
 	var err error

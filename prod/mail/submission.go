@@ -14,7 +14,7 @@ import (
 	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/mail"
 	coremime "granary/core/mail/mime"
 	"granary/prod/config"
@@ -158,7 +158,7 @@ func (u *submission) Rcpt(to string, o *smtp.RcptOptions) error {
 // message.
 func (u *submission) Data(r io.Reader) error {
 	s, e := u.server, u.local.envelope()
-	client := fair.Client{Credential: u.account.Address()}
+	client := limit.Client{Credential: u.account.Address()}
 	return s.reply(s.receive(client, r, func(ctx context.Context, message []byte) error {
 		if err := u.checkLogin(); err != nil {
 			return err

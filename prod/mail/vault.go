@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/crypto/argon2"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/rt"
 )
 
@@ -35,13 +35,13 @@ var errLoginsWait = errors.New("too many logins wait")
 
 // Vault implements mail.Vault: HPKE (RFC 9180) with MLKEM768-X25519, Argon2id and AES-256-GCM.
 type Vault struct {
-	admitted *fair.Semaphore // running and waiting
-	running  *fair.Semaphore
+	admitted *limit.Semaphore // running and waiting
+	running  *limit.Semaphore
 }
 
 // NewVault returns a Vault. A process needs one.
 func NewVault(env rt.Env) *Vault {
-	return &Vault{fair.NewSemaphore(env, runningMax+waitingMax), fair.NewSemaphore(env, runningMax)}
+	return &Vault{limit.NewSemaphore(env, runningMax+waitingMax), limit.NewSemaphore(env, runningMax)}
 }
 
 // privateKey derives the key pair of a root.
@@ -83,7 +83,7 @@ func (*Vault) Unwrap(root, info, wrapped []byte) ([]byte, error) {
 // Stretch implements mail.Vault. The client of ctx (package fair) gets half of the queue at most, and clients
 // take turns.
 func (v *Vault) Stretch(ctx context.Context, password string, salt []byte) ([]byte, error) {
-	client := fair.Of(ctx)
+	client := limit.Of(ctx)
 	if !v.admitted.TryShare(client, 1) {
 		return nil, errLoginsWait
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/emersion/go-smtp"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/sched"
@@ -55,15 +55,15 @@ func TestVault(t *testing.T) {
 func TestRule6Logins(t *testing.T) {
 	v := NewVault(sched.New(rt.NodeID{}, sched.Options{}))
 	for range runningMax {
-		v.running.TryAcquire(fair.Client{})
+		v.running.TryAcquire(limit.Client{})
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	greedy := fair.Client{Address: "greedy"}
+	greedy := limit.Client{Address: "greedy"}
 	v.admitted.TryShare(greedy, (runningMax+waitingMax)/2)
-	for client, want := range map[fair.Client]error{greedy: errLoginsWait,
+	for client, want := range map[limit.Client]error{greedy: errLoginsWait,
 		{Address: "other"}: context.Canceled} {
-		if _, err := v.Stretch(fair.With(ended, client), "password", nil); !errors.Is(err, want) {
+		if _, err := v.Stretch(limit.With(ended, client), "password", nil); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", client.Address, err, want)
 		}
 	}
@@ -96,13 +96,13 @@ func TestRule2AtOnce(t *testing.T) {
 // TestRule6Messages: a message for which no memory is left is put off, and all memory comes back.
 func TestRule6Messages(t *testing.T) {
 	env := sched.New(rt.NodeID{}, sched.Options{})
-	s := &Server{Config: Config{Env: env}, memory: fair.NewSemaphore(env, 5*memoryStep)}
+	s := &Server{Config: Config{Env: env}, memory: limit.NewSemaphore(env, 5*memoryStep)}
 	message := func() io.Reader { return strings.NewReader(strings.Repeat("x", 2*memoryStep+1)) }
 	second := func(context.Context, []byte) error {
-		return s.receive(fair.Client{}, message(), func(context.Context, []byte) error { return nil })
+		return s.receive(limit.Client{}, message(), func(context.Context, []byte) error { return nil })
 	}
 	var answer *smtp.SMTPError
-	if err := s.receive(fair.Client{}, message(), second); !errors.As(err, &answer) || answer.Code != 452 {
+	if err := s.receive(limit.Client{}, message(), second); !errors.As(err, &answer) || answer.Code != 452 {
 		t.Errorf("two at a time: %v", err)
 	}
 	if err := second(nil, nil); err != nil || s.memory.InUse() != 0 {

@@ -6,7 +6,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"granary/core/outbound"
+	"granary/core/rt/outbound"
 )
 
 // TestRedirect: a server cannot send the client on to another one. Answers come as they were sent.

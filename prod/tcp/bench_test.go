@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"granary/core/hlc"
-	"granary/core/rpc"
+	"granary/core/lib/hlc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 

@@ -3,7 +3,7 @@ package tcp
 import (
 	"time"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/pingcap/failpoint"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 

@@ -10,7 +10,7 @@ import (
 	"math/big"
 	"time"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 

@@ -11,7 +11,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/prod/durable"
 	"granary/prod/encryption"
 	"granary/prod/point"

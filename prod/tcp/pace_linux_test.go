@@ -7,7 +7,7 @@ import (
 	"testing"
 	"unsafe"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/rpc"
-	"granary/core/rpc/rpctest"
+	"granary/core/lib/rpc"
+	"granary/core/lib/rpc/rpctest"
 	"granary/core/rt"
 	"granary/prod/sched"
 )

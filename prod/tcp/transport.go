@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/prod/inbound"
 	"granary/prod/socket"

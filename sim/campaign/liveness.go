@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/lifecycle"
+	"granary/core/s3/auth"
+	"granary/core/s3/lifecycle"
+	"granary/core/store/bucket"
 	"granary/sim/check"
 	"granary/sim/fault"
 	"granary/sim/workload"

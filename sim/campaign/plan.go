@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/table"
+	"granary/core/store/table"
 	"granary/netsim"
 	"granary/sim/check"
 	"granary/sim/disk"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // The faults of event notifications.

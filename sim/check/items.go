@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/crdt"
-	"granary/core/k2v"
+	"granary/core/lib/crdt"
+	"granary/core/store/k2v"
 )
 
 // The faults of K2V items.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/crdt"
-	"granary/core/k2v"
+	"granary/core/lib/crdt"
+	"granary/core/store/k2v"
 )
 
 // itemStory builds a history of one item with sequential operations.

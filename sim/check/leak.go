@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/block"
+	"granary/core/store/block"
 )
 
 // Claim is a reference of an owner to a block.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/block"
+	"granary/core/store/block"
 )
 
 func TestLeaks(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 func expectFaults(t *testing.T, name string, got []Violation, want ...Fault) {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/block"
 	"granary/core/rt"
+	"granary/core/store/block"
 )
 
 // Limits of one Disk.

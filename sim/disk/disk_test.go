@@ -9,9 +9,9 @@ import (
 
 	"pgregory.net/rapid"
 
-	"granary/core/block"
-	"granary/core/block/disktest"
 	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/block/disktest"
 	"granary/sim/sched"
 )
 

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"granary/core/block"
+	"granary/core/store/block"
 )
 
 // Timing is how long the steps of a disk take. Nil functions take no time.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"granary/core/block"
+	"granary/core/store/block"
 )
 
 // PageSize is the unit of torn writes and of used space, in bytes.

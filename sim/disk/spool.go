@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 
-	"granary/core/block"
+	"granary/core/store/block"
 )
 
 // Spool implements block.Spool. Its files take no time and no space, but a full disk refuses them.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/layout"
-	"granary/core/membership"
 	"granary/netsim"
 	"granary/sim/disk"
 	"granary/sim/world"
@@ -97,7 +97,7 @@ func (in *Injector) finish(a *active) {
 
 // setsBack reports whether the machine of a SetBack may be rolled back now. Every node that it may ask must
 // be able to detect the rollback: each other machine has stored a later state of its store than the image has
-// (core/membership, "Rollback detection"). After the detection the store is lost, so no other store may be
+// (core/cluster/membership, "Rollback detection"). After the detection the store is lost, so no other store may be
 // lost at that time: see spares.
 func (in *Injector) setsBack(a *active) bool {
 	m := in.machine(a.On)

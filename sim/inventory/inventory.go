@@ -4,11 +4,11 @@ package inventory
 import (
 	"bytes"
 
-	"granary/core/kv"
 	"granary/core/layout"
-	"granary/core/table/merkle"
-	"granary/core/table/replica"
-	"granary/core/table/rowkey"
+	"granary/core/lib/kv"
+	"granary/core/store/table/merkle"
+	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
 )
 
 // Row is a row on one replica.

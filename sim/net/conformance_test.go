@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"granary/core/rpc/rpctest"
+	"granary/core/lib/rpc/rpctest"
 	"granary/netsim"
 	"granary/sim/sched"
 )

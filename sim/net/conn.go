@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/netsim"
 )

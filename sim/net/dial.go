@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/sim/sched"
 )

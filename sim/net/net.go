@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/netsim"
 	"granary/sim/sched"

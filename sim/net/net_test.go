@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/netsim"
 	"granary/sim/sched"

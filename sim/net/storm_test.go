@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/netsim"
 	"granary/sim/sched"
 )

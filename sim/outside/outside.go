@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/outbound"
 	"granary/core/rt"
+	"granary/core/rt/outbound"
 )
 
 // delay is the time from a node to a server, and back.

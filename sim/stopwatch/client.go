@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/auth"
-	"granary/core/bucket"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
 	"granary/sim/workload/wire"
 	"granary/sim/world"
 )

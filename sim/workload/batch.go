@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"granary/core/auth"
+	"granary/core/s3/auth"
 	"granary/sim/check"
 )
 

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"granary/core/auth"
+	"granary/core/s3/auth"
 	"granary/sim/check"
 )
 

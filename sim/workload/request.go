@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"granary/core/auth"
+	"granary/core/s3/auth"
 	"granary/sim/check"
 	"granary/sim/workload/wire"
 )

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/auth"
 	"granary/core/rt"
+	"granary/core/s3/auth"
 	"granary/sim/check"
 	"granary/sim/sched"
 	"granary/sim/workload/wire"

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/auth"
+	"granary/core/s3/auth"
 	"granary/sim/sched"
 )
 

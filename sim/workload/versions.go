@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"granary/core/auth"
+	"granary/core/s3/auth"
 	"granary/sim/check"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"granary/core/auth"
 	"granary/core/rt"
+	"granary/core/s3/auth"
 	"granary/sim/check"
 	"granary/sim/sched"
 	"granary/sim/workload/wire"

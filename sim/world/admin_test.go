@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/restart"
 	"granary/core/rt"
+	"granary/core/service/restart"
 	"granary/sim/sched"
 )
 

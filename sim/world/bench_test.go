@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/auth"
-	"granary/core/bucket"
 	"granary/core/node"
 	"granary/core/rt"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
 	"granary/netsim"
 )
 

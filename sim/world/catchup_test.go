@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/block"
+	"granary/core/store/block"
 	"granary/sim/sched"
 )
 

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/block"
-	"granary/core/kv"
+	"granary/core/lib/kv"
 	"granary/core/node"
+	"granary/core/store/block"
 	"granary/sim/check"
 	"granary/sim/disk"
 )

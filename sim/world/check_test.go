@@ -9,12 +9,12 @@ import (
 	"time"
 
 	k2v "granary/core/api/k2v/client"
-	"granary/core/kv"
-	"granary/core/kv/memkv"
 	"granary/core/layout"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/memkv"
 	"granary/core/node"
-	"granary/core/table"
-	"granary/core/table/rowkey"
+	"granary/core/store/table"
+	"granary/core/store/table/rowkey"
 )
 
 // stocked returns a world of three machines with small and large objects, deletions, an upload and K2V items.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/table"
+	"granary/core/store/table"
 )
 
 // level sets the consistency level of the client's bucket.

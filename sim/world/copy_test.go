@@ -15,13 +15,13 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/copier"
 	"granary/core/node"
-	"granary/core/object"
 	"granary/core/rt"
-	"granary/core/ssec"
+	"granary/core/s3/auth"
+	"granary/core/s3/ssec"
+	"granary/core/service/replication"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // elsewhere shows the cluster to its own nodes as a store outside of it.
@@ -110,7 +110,7 @@ func (w *World) up() *Machine {
 }
 
 // waiting asks what is not there yet.
-func (w *World) waiting(t *testing.T) (s copier.State) {
+func (w *World) waiting(t *testing.T) (s replication.State) {
 	t.Helper()
 	w.within(t, func(ctx context.Context) error {
 		return w.On(ctx, w.up(), func(ctx context.Context, n *node.Node) error {

@@ -7,7 +7,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/node"
-	"granary/core/table"
+	"granary/core/store/table"
 	"granary/sim/sched"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // checkNoDotSegments fails the test if the other store was sent a path with a dot segment.

@@ -8,11 +8,11 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"granary/core/kv/keysum"
-	"granary/core/kv/memkv"
-	"granary/core/membership"
+	"granary/core/cluster/membership"
+	"granary/core/lib/kv/keysum"
+	"granary/core/lib/kv/memkv"
 	"granary/core/node"
-	"granary/core/table/rowkey"
+	"granary/core/store/table/rowkey"
 	"granary/sim/disk"
 	"granary/sim/sched"
 )

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/cluster/membership"
 	"granary/core/layout"
-	"granary/core/membership"
 	"granary/netsim"
 )
 

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/block"
-	"granary/core/bucket"
 	"granary/core/layout"
 	"granary/core/node"
-	"granary/core/object"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 	"granary/sim/check"
 	"granary/sim/inventory"
 )

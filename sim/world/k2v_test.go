@@ -15,17 +15,17 @@ import (
 	"granary/core/api/intake"
 	k2v "granary/core/api/k2v/client"
 	"granary/core/api/k2v/k2vtest"
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/cors"
-	"granary/core/crdt"
-	"granary/core/goldentest"
-	items "granary/core/k2v"
+	"granary/core/cluster/quorum"
 	"granary/core/layout"
+	"granary/core/lib/crdt"
+	"granary/core/lib/golden"
 	"granary/core/node"
-	"granary/core/quorum"
 	"granary/core/rt"
-	"granary/core/table"
+	"granary/core/s3/auth"
+	"granary/core/s3/cors"
+	"granary/core/store/bucket"
+	items "granary/core/store/k2v"
+	"granary/core/store/table"
 	"granary/netsim"
 	"granary/sim/inventory"
 	"granary/sim/sched"
@@ -82,7 +82,7 @@ func TestK2VStory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if goldentest.Updating() {
+	if golden.Updating() {
 		if err := os.WriteFile("../../core/api/k2v/k2vtest/testdata/answers.txt", []byte(story),
 			0o644); err != nil {
 			t.Fatal(err)

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	k2v "granary/core/api/k2v/client"
-	"granary/core/codec"
-	"granary/core/kv"
-	"granary/core/quorum"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/codec"
+	"granary/core/lib/kv"
 	"granary/core/rt"
-	"granary/core/table"
+	"granary/core/store/table"
 	"granary/sim/sched"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	k2v "granary/core/api/k2v/client"
 	"granary/core/node"
-	"granary/core/table/gc"
-	"granary/core/table/repair"
+	"granary/core/store/table/gc"
+	"granary/core/store/table/repair"
 	"granary/netsim"
 	"granary/sim/sched"
 )

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
-	"granary/core/table"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
 	"granary/sim/sched"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/object"
+	"granary/core/store/object"
 )
 
 // TestLifecycle: a cluster deletes what a rule names within the hour, although the node is down whose turn it

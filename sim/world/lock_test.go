@@ -3,7 +3,7 @@ package world
 import (
 	"testing"
 
-	"granary/core/goldentest"
+	"granary/core/lib/golden"
 )
 
 // TestLockOfS3 compares the answers about object lock with testdata/lock.txt.
@@ -80,5 +80,5 @@ func TestLockOfS3(t *testing.T) {
 	v.ask("DELETE", "/vault", "")
 	v.ask("PUT", "/vault/copy", "", "X-Amz-Copy-Source", "vault/backup", "X-Amz-Object-Lock-Legal-Hold", "ON")
 	v.ask("GET", "/vault/copy?legal-hold", "")
-	goldentest.Check(t, "testdata/lock.txt", v.b.String())
+	golden.Check(t, "testdata/lock.txt", v.b.String())
 }

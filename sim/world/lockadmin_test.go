@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/bucket"
 	"granary/core/node"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 )
 
 // lockDelay is the waiting period in the tests of this file.

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/block"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
 	"granary/core/layout"
-	"granary/core/membership"
-	"granary/core/migration"
-	"granary/core/migration/mover"
+	"granary/core/service/rebalance"
+	"granary/core/store/block"
 	"granary/netsim"
 	"granary/sim/inventory"
 	"granary/sim/sched"
@@ -385,7 +385,7 @@ func TestPausedTransition(t *testing.T) {
 		m.put(i, 1)
 	}
 	added, operator := w.Machines[3], w.Machines[1]
-	moves := added.Node.Jobs().Find(mover.JobName)
+	moves := added.Node.Jobs().Find(rebalance.JobName)
 	before := operator.Node.Cluster().LayoutNumber()
 	if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, w.Machines[0], -1),
 		w.apply(operator)); err != nil {

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/k2v"
-	"granary/core/migration/mover"
 	"granary/core/node"
-	"granary/core/table/repair"
+	"granary/core/service/rebalance"
+	"granary/core/store/k2v"
+	"granary/core/store/table/repair"
 )
 
 // TestMigrationMutants: a migration that leaves out a step loses data that clients miss.
@@ -72,7 +72,7 @@ func TestInSyncFromThenOn(t *testing.T) {
 		for _, m := range w.Machines[:3] {
 			m.Node.Jobs().Find(repair.AntiEntropyJob).Pause()
 		}
-		late.Node.Jobs().Find(mover.JobName).Pause()
+		late.Node.Jobs().Find(rebalance.JobName).Pause()
 		w.mustRun(t, time.Second)
 		for _, m := range w.Machines[3:] {
 			if err := w.stage(knows, m, 1<<40); err != nil {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // told is what a webhook has been told: states of keys, by their sequencers. A state is an ETag; empty: the

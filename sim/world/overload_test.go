@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/kv"
-	"granary/core/membership"
-	"granary/core/migration"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
+	"granary/core/lib/kv"
 	"granary/netsim"
 	"granary/sim/sched"
 )

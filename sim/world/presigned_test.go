@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/auth"
 	"granary/core/node"
+	"granary/core/s3/auth"
 )
 
 // A node keeps the correction of its clock when one of the two others stops, until its clock is set.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // A full bucket refuses what would make it larger, and says why. Replacing and deleting go on, through any

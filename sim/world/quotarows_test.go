@@ -12,7 +12,7 @@ import (
 
 	"granary/core/api/admin"
 	k2v "granary/core/api/k2v/client"
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // smallQuota is the quota of the tests in this file, in bytes. It holds about a dozen small rows.

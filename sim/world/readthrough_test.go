@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 )
 
 // importing returns clients of the bucket photos, and of the bucket there, which is its source.

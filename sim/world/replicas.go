@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"granary/core/cluster/migration"
 	"granary/core/layout"
-	"granary/core/migration"
 	"granary/sim/check"
 	"granary/sim/inventory"
 )

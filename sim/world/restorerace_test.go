@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 )
 
 // TestVersionDeletionRacesWithPut deletes the current version while plain writes of the key arrive and a

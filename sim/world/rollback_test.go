@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/quorum"
 	"granary/core/node"
-	"granary/core/quorum"
 	"granary/sim/sched"
 )
 

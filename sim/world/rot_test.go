@@ -9,8 +9,8 @@ import (
 	"time"
 
 	k2v "granary/core/api/k2v/client"
-	"granary/core/table"
-	"granary/core/table/rowkey"
+	"granary/core/store/table"
+	"granary/core/store/table/rowkey"
 	"granary/sim/sched"
 )
 

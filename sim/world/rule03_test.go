@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/table"
+	"granary/core/store/table"
 )
 
 // oldOutlives overwrites an object, but the new version reaches only one replica. That one frees the old

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 
 	"github.com/google/go-cmp/cmp"
 )

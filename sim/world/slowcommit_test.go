@@ -7,7 +7,7 @@ import (
 	"time"
 
 	k2v "granary/core/api/k2v/client"
-	"granary/core/table"
+	"granary/core/store/table"
 	"granary/netsim"
 )
 

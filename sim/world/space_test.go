@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/table"
+	"granary/core/store/table"
 )
 
 func (c *client) fullness() admin.Fullness {

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	k2v "granary/core/api/k2v/client"
-	"granary/core/bucket"
+	"granary/core/cluster/quorum"
 	"granary/core/node"
-	"granary/core/quorum"
 	"granary/core/rt"
-	"granary/core/table"
-	"granary/core/table/gc"
-	"granary/core/table/repair"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/core/store/table/gc"
+	"granary/core/store/table/repair"
 	"granary/netsim"
 )
 

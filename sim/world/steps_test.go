@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/block"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
 	"granary/core/layout"
-	"granary/core/membership"
-	"granary/core/migration"
-	"granary/core/migration/mover"
-	"granary/core/table"
+	"granary/core/service/rebalance"
+	"granary/core/store/block"
+	"granary/core/store/table"
 	"granary/sim/sched"
 )
 
@@ -87,7 +87,7 @@ func TestStepsWhileRowsCome(t *testing.T) {
 	}
 	w.mustRun(t, 10*time.Second)
 	operator, added := w.Machines[1], w.Machines[3]
-	moves := added.Node.Jobs().Find(mover.JobName)
+	moves := added.Node.Jobs().Find(rebalance.JobName)
 	moves.SetSpeed(2000)
 	if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, w.Machines[0], -1),
 		w.apply(operator)); err != nil {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	k2v "granary/core/api/k2v/client"
-	items "granary/core/k2v"
+	items "granary/core/store/k2v"
 	"granary/sim/sched"
 )
 

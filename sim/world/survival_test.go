@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"granary/core/layout/outage"
-	"granary/core/table"
+	"granary/core/store/table"
 )
 
 // TestSurvivalIsTrue: what a node says of losses is what clients see when they happen, and when the nodes are

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	k2v "granary/core/api/k2v/client"
+	"granary/core/cluster/migration"
 	"granary/core/layout"
-	"granary/core/migration"
 	"granary/core/node"
-	"granary/core/table/replica"
-	"granary/core/table/rowkey"
+	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
 )
 
 // TestTakeOverKeepsOldItemValues: a node copies a replica that has missed the newest value of a K2V item. An

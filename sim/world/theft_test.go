@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
-	"granary/core/membership"
+	"granary/core/cluster/membership"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 	"granary/netsim"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/membership"
+	"granary/core/cluster/membership"
 )
 
 var (

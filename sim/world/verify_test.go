@@ -16,13 +16,13 @@ import (
 	"github.com/zeebo/blake3"
 
 	"granary/core/api/admin"
-	"granary/core/block"
-	"granary/core/bucket"
-	"granary/core/migration/mover"
 	"granary/core/node"
-	"granary/core/table"
-	"granary/core/table/repair"
-	"granary/core/verify"
+	"granary/core/service/rebalance"
+	"granary/core/service/verify"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/core/store/table/repair"
 	"granary/netsim"
 )
 
@@ -272,11 +272,11 @@ func TestVerifyDuringMigration(t *testing.T) {
 	for _, one := range m {
 		one.Node.Jobs().Find(repair.AntiEntropyJob).Pause()
 	}
-	m[4].Node.Jobs().Find(mover.JobName).Pause()
+	m[4].Node.Jobs().Find(rebalance.JobName).Pause()
 	c.ok(errors.Join(w.stage(m[0], m[0], -1), w.stage(m[0], m[4], 1<<40), w.apply(m[0])))
 	c.finds(c.verify(""), "intact, 1 with 3 in 3")
 	number := m[0].Node.Cluster().LayoutNumber()
-	m[4].Node.Jobs().Find(mover.JobName).Resume()
+	m[4].Node.Jobs().Find(rebalance.JobName).Resume()
 	w.mustSettle(t, number-1)
 	c.finds(c.verify(""), "intact, 1 with 3 in 2")
 }

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
-	"granary/core/goldentest"
+	"granary/core/lib/golden"
+	"granary/core/store/bucket"
 )
 
 // versionsTranscript writes down requests about versions, with what the answers say of them.
@@ -107,7 +107,7 @@ func TestVersionsOfS3(t *testing.T) {
 	v.ask("PUT", k, "suspended")
 	v.ask("DELETE", k, "")
 	v.ask("GET", "/photos?versions", "")
-	goldentest.Check(t, "testdata/versions.txt", v.b.String())
+	golden.Check(t, "testdata/versions.txt", v.b.String())
 }
 
 // TestVersionIDFromStaleNode: a node that has not yet learned that versioning is enabled still returns the id

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
-	"granary/core/membership"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/quorum"
 	"granary/core/node"
-	"granary/core/quorum"
+	"granary/core/store/bucket"
 	"granary/netsim"
 	"granary/sim/sched"
 )

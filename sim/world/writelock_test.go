@@ -10,13 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
-	"granary/core/k2v"
+	"granary/core/cluster/quorum"
 	"granary/core/node"
-	"granary/core/object"
-	"granary/core/quorum"
 	"granary/core/rt"
-	"granary/core/ssec"
+	"granary/core/s3/ssec"
+	"granary/core/store/bucket"
+	"granary/core/store/k2v"
+	"granary/core/store/object"
 )
 
 // plain is a body without checksums.

@@ -3,8 +3,8 @@ package admin
 import (
 	"net/netip"
 
-	"granary/core/bucket"
-	"granary/core/policy"
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
 )
 
 func (h *Handler) setPolicy(r request, in Policy) (Bucket, error) {

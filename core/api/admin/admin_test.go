@@ -15,13 +15,13 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"granary/core/bucket"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
 	"granary/core/layout"
-	"granary/core/membership"
-	"granary/core/migration"
-	"granary/core/quorum"
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 )
 
 // TestGuard: over TCP every request needs the token, except those that check whether the node is alive, and

@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // Backup is what a cluster needs to begin again without its objects. It has secrets.

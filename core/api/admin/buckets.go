@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"time"
 
-	"granary/core/bucket"
-	"granary/core/table"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
 )
 
 func bucketOf(b bucket.Bucket) Bucket {

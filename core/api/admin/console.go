@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"granary/core/api/audit"
-	"granary/core/auth"
-	"granary/core/bucket"
 	"granary/core/rt"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
 )
 
 // Console has the origins at which browsers reach a node.

@@ -3,7 +3,7 @@ package admin
 import (
 	"time"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // CopyTo is a bucket of another store, to which a bucket is copied.

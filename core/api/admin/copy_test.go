@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/bucket"
-	"granary/core/copier"
+	"granary/core/service/replication"
+	"granary/core/store/bucket"
 )
 
 // fakeCopies puts where a bucket is copied to into the fake buckets.
@@ -23,9 +23,9 @@ func (f fakeCopies) Set(_ context.Context, b bucket.Bucket, to *bucket.CopyTo) e
 	return nil
 }
 
-func (f fakeCopies) State(context.Context, bucket.BucketID) (copier.State, error) {
-	return copier.State{Waiting: 2, Since: epoch.UnixMilli() - 9000, Failed: 1, Lost: []string{"tags"},
-		Late: []copier.Late{{Key: "k", Since: epoch.UnixMilli(), Error: "refused"}}}, nil
+func (f fakeCopies) State(context.Context, bucket.BucketID) (replication.State, error) {
+	return replication.State{Waiting: 2, Since: epoch.UnixMilli() - 9000, Failed: 1, Lost: []string{"tags"},
+		Late: []replication.Late{{Key: "k", Since: epoch.UnixMilli(), Error: "refused"}}}, nil
 }
 
 // TestCopy: no answer has the secret of the other store.
@@ -53,10 +53,10 @@ func TestCopy(t *testing.T) {
 // stalledCopies is a replication whose errors name an object.
 type stalledCopies struct{ fakeCopies }
 
-func (stalledCopies) State(context.Context, bucket.BucketID) (copier.State, error) {
+func (stalledCopies) State(context.Context, bucket.BucketID) (replication.State, error) {
 	const failure = `PUT "salaries.pdf": status 500`
-	return copier.State{Waiting: 1, Error: failure,
-		Late: []copier.Late{{Key: "salaries.pdf", Error: failure}}}, nil
+	return replication.State{Waiting: 1, Error: failure,
+		Late: []replication.Late{{Key: "salaries.pdf", Error: failure}}}, nil
 }
 
 // TestCopyStateHidesNames: the scope read sees that a replication is behind, but no object names.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"granary/core/membership"
-	"granary/core/table/repair"
+	"granary/core/cluster/membership"
+	"granary/core/store/table/repair"
 )
 
 // damageWarnings reports that this node's metadata is damaged, or may have been rolled back.

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/bucket"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/quorum"
 	"granary/core/layout"
-	"granary/core/membership"
-	"granary/core/quorum"
+	"granary/core/store/bucket"
 )
 
 const (

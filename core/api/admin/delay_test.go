@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // A console session ends before a waiting period does, so object lock leaves it no way to invite a machine.

@@ -6,16 +6,16 @@ import (
 	"fmt"
 	"net/http"
 
-	"granary/core/bucket"
-	"granary/core/cors"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
 	"granary/core/layout"
-	"granary/core/membership"
-	"granary/core/migration"
-	"granary/core/policy"
-	"granary/core/quorum"
-	"granary/core/rpc"
-	"granary/core/table"
-	"granary/core/verify"
+	"granary/core/lib/rpc"
+	"granary/core/s3/cors"
+	"granary/core/s3/policy"
+	"granary/core/service/verify"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
 )
 
 // kinds maps errors of the packages below to status, code and hint. The first match counts.

@@ -13,16 +13,16 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/block"
-	"granary/core/bucket"
-	"granary/core/cors"
-	"granary/core/job"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
 	"granary/core/layout"
-	"granary/core/membership"
-	"granary/core/migration"
-	"granary/core/policy"
+	"granary/core/lib/job"
 	"granary/core/rt"
-	"granary/core/table"
+	"granary/core/s3/cors"
+	"granary/core/s3/policy"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
 )
 
 // testEnv is as much of an rt.Env as the API needs, for ordinary goroutines.

@@ -1,6 +1,6 @@
 package admin
 
-import "granary/core/membership"
+import "granary/core/cluster/membership"
 
 // oneCopyWarning says why the data has one copy by its layout, and what makes more; empty if it has more.
 func oneCopyWarning(c membership.Status) string {

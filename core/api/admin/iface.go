@@ -7,24 +7,24 @@ import (
 	"time"
 
 	"granary/core/api/audit"
-	"granary/core/block"
-	"granary/core/bucket"
-	"granary/core/copier"
-	"granary/core/cors"
-	"granary/core/health"
-	"granary/core/job"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
 	"granary/core/layout"
-	"granary/core/membership"
-	"granary/core/migration"
-	"granary/core/notify"
-	"granary/core/object"
-	"granary/core/policy"
-	"granary/core/quota"
-	"granary/core/restart"
+	"granary/core/lib/job"
 	"granary/core/rt"
-	"granary/core/table"
-	"granary/core/verify"
-	"granary/core/website"
+	"granary/core/s3/cors"
+	"granary/core/s3/policy"
+	"granary/core/s3/website"
+	"granary/core/service/health"
+	"granary/core/service/notification"
+	"granary/core/service/quota"
+	"granary/core/service/replication"
+	"granary/core/service/restart"
+	"granary/core/service/verify"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+	"granary/core/store/table"
 )
 
 // Limits of one request.
@@ -181,18 +181,18 @@ type Objects interface {
 	Expiring(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (object.Expired, error)
 }
 
-// Webhooks tells webhooks of changes; *notify.Worker implements it.
+// Webhooks tells webhooks of changes; *notification.Worker implements it.
 type Webhooks interface {
 	// State returns how it goes with the webhook of a bucket.
-	State(context.Context, bucket.BucketID) (notify.State, error)
+	State(context.Context, bucket.BucketID) (notification.State, error)
 }
 
-// Copies copies buckets to other stores; *copier.Worker implements it.
+// Copies copies buckets to other stores; *replication.Worker implements it.
 type Copies interface {
 	// Set says where a bucket is copied to; nil: nowhere.
 	Set(context.Context, bucket.Bucket, *bucket.CopyTo) error
 	// State tells what of a bucket is not there yet.
-	State(context.Context, bucket.BucketID) (copier.State, error)
+	State(context.Context, bucket.BucketID) (replication.State, error)
 }
 
 // Config has the parts of a Handler. Env, Cluster, Buckets and Facts must be set.

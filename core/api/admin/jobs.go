@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"granary/core/job"
+	"granary/core/lib/job"
 )
 
 // Job is a background job of the answering node.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/table/gc"
+	"granary/core/store/table/gc"
 )
 
 func TestJobs(t *testing.T) {

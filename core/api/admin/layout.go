@@ -1,8 +1,8 @@
 package admin
 
 import (
+	"granary/core/cluster/membership"
 	"granary/core/layout"
-	"granary/core/membership"
 	"granary/core/rt"
 )
 

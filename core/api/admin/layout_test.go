@@ -6,9 +6,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"granary/core/hlc"
+	"granary/core/cluster/migration"
 	"granary/core/layout"
-	"granary/core/migration"
+	"granary/core/lib/hlc"
 )
 
 func TestLayout(t *testing.T) {

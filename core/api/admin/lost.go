@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"net/http"
 
-	"granary/core/block"
-	"granary/core/bucket"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
 )
 
 // LostBlocks are blocks that are referenced on the answering node and that no reachable replica holds.

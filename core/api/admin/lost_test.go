@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/block"
+	"granary/core/store/block"
 )
 
 func TestLostBlocks(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // MailKey is the id of the access key that owns the buckets of mail.

@@ -11,8 +11,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"granary/core/cluster/membership"
 	"granary/core/layout"
-	"granary/core/membership"
 )
 
 // prefixMin is the least length of a prefix of a node id that identifies a node.

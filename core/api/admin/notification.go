@@ -1,6 +1,6 @@
 package admin
 
-import "granary/core/bucket"
+import "granary/core/store/bucket"
 
 func notificationOf(n *bucket.Notification) Notification {
 	return Notification{URL: n.URL, Events: n.Events, Prefix: n.Prefix, Suffix: n.Suffix}

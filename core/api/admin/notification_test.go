@@ -7,15 +7,15 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/bucket"
-	"granary/core/notify"
+	"granary/core/service/notification"
+	"granary/core/store/bucket"
 )
 
 // fakeWebhooks has the same state for every bucket.
 type fakeWebhooks struct{ err error }
 
-func (f *fakeWebhooks) State(context.Context, bucket.BucketID) (notify.State, error) {
-	return notify.State{Waiting: 2, Oldest: epoch, Dropped: 1, Error: "it is away"}, f.err
+func (f *fakeWebhooks) State(context.Context, bucket.BucketID) (notification.State, error) {
+	return notification.State{Waiting: 2, Oldest: epoch, Dropped: 1, Error: "it is away"}, f.err
 }
 
 // TestNotification: only the answer that sets a webhook has its secret. The secret stays while the address

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // ObjectLockStatus has the cluster-wide settings of object lock, and the requests that it delays.

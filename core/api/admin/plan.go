@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
+	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/plan"
-	"granary/core/membership"
 	"granary/core/rt"
 )
 

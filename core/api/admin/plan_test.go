@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/plan"
-	"granary/core/membership"
 )
 
 // halved is a world whose live layout would be halved by what is staged.

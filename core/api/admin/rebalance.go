@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"net/http"
 
+	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/plan"
-	"granary/core/membership"
 )
 
 // rebalance computes a version from the live roles and parameters, whatever is staged, that moves at most a

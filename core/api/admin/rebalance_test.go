@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/cluster/membership"
 	"granary/core/layout"
-	"granary/core/membership"
 )
 
 // uneven is a world of twelve equal nodes in two zones, whose live table pairs nodes unevenly.

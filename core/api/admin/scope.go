@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // Scope is what a token allows. Each scope includes those before it.

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"granary/core/api/audit"
-	"granary/core/bucket"
-	"granary/core/goldentest"
-	"granary/core/quorum"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/golden"
+	"granary/core/store/bucket"
 )
 
 // ask sends a request from far away with a token, and returns the status.
@@ -49,7 +49,7 @@ func TestScopes(t *testing.T) {
 		}
 	}
 	slices.Sort(list)
-	goldentest.Check(t, "testdata/scopes.txt", strings.Join(list, ""))
+	golden.Check(t, "testdata/scopes.txt", strings.Join(list, ""))
 }
 
 // adding matches the code that adds a route.

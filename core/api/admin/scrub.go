@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"granary/core/block"
+	"granary/core/store/block"
 )
 
 // Scrubs is the state of the scrub of the answering node.

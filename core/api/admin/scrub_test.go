@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/block"
+	"granary/core/store/block"
 )
 
 func TestScrub(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/bucket"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 )
 
 // Limits of the console's sessions.

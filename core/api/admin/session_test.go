@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
-	"granary/core/quorum"
+	"granary/core/cluster/quorum"
+	"granary/core/store/bucket"
 )
 
 func (f *fakeBuckets) Search(bucket.Search) ([]bucket.Bucket, error) { return f.All() }

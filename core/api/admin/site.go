@@ -1,6 +1,6 @@
 package admin
 
-import "granary/core/website"
+import "granary/core/s3/website"
 
 // Site has the pages of a bucket that is a web site.
 type Site struct {

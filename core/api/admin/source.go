@@ -1,8 +1,8 @@
 package admin
 
 import (
-	"granary/core/bucket"
-	"granary/core/membership"
+	"granary/core/cluster/membership"
+	"granary/core/store/bucket"
 )
 
 // Source is a bucket of another store that is being imported.

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/bucket"
-	"granary/core/health"
-	"granary/core/membership"
+	"granary/core/cluster/membership"
 	"granary/core/rt"
+	"granary/core/service/health"
+	"granary/core/store/bucket"
 )
 
 // Fullness answers how full everything is. It is the answer of GET /v1/usage.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/membership"
+	"granary/core/cluster/membership"
 	"granary/core/rt"
-	"granary/core/table/gc"
+	"granary/core/store/table/gc"
 )
 
 func (h *Handler) status(r request, _ none) (Status, error) {

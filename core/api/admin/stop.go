@@ -5,11 +5,11 @@ import (
 	"net/http"
 	"slices"
 
+	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/outage"
-	"granary/core/membership"
-	"granary/core/restart"
 	"granary/core/rt"
+	"granary/core/service/restart"
 )
 
 // stopCheck says whether a node, or all nodes of a zone, may stop now. Without a query it is about this node.

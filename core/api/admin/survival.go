@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/bucket"
+	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/outage"
-	"granary/core/membership"
-	"granary/core/object"
 	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // ConnectTime is how long after its start a node does not call others unreachable.

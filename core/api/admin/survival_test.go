@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
 	"granary/core/layout"
-	"granary/core/membership"
-	"granary/core/migration"
 	"granary/core/rt"
 )
 

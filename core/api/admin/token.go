@@ -3,7 +3,7 @@ package admin
 import (
 	"time"
 
-	"granary/core/bucket"
+	"granary/core/store/bucket"
 )
 
 // end returns when something ends that is valid for some seconds; 0: never.

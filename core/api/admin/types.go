@@ -4,11 +4,11 @@ import (
 	"encoding/json"
 	"time"
 
-	"granary/core/cors"
-	"granary/core/health"
 	"granary/core/layout/plan"
-	"granary/core/lifecycle"
-	"granary/core/policy"
+	"granary/core/s3/cors"
+	"granary/core/s3/lifecycle"
+	"granary/core/s3/policy"
+	"granary/core/service/health"
 )
 
 // Status is the answer of /v1/status.

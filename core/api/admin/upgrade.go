@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/membership"
+	"granary/core/cluster/membership"
 )
 
 // Upgraded is the feature level of the cluster before and after an upgrade was finished.

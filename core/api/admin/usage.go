@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"granary/core/bucket"
-	"granary/core/quota"
+	"granary/core/service/quota"
+	"granary/core/store/bucket"
 )
 
 // usageTimeout bounds the wait for the replicas' counts, since a status must come from broken clusters, too.

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"testing"
 
-	"granary/core/bucket"
-	"granary/core/object"
-	"granary/core/quota"
-	"granary/core/table"
+	"granary/core/service/quota"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+	"granary/core/store/table"
 )
 
 // fakeUsages gives every bucket the same usage.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/health"
-	"granary/core/verify"
+	"granary/core/service/health"
+	"granary/core/service/verify"
 )
 
 // Integrity answers whether everything is intact. It is the answer of GET /v1/verify, and part of a Status.

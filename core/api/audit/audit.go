@@ -4,7 +4,7 @@ package audit
 import (
 	"strings"
 
-	"granary/core/auth"
+	"granary/core/s3/auth"
 )
 
 // Entry is one request.

@@ -20,8 +20,8 @@ import (
 	"path"
 	"strings"
 
-	"granary/core/cors"
 	"granary/core/rt"
+	"granary/core/s3/cors"
 )
 
 //go:embed static

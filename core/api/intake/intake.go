@@ -8,7 +8,7 @@ import (
 	"errors"
 	"io"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/rt"
 )
 
@@ -29,22 +29,22 @@ const (
 
 // Budget is a node's memory for documents and answers, which its clients share. Slow readers of answers take
 // none from documents.
-type Budget struct{ free, answers *fair.Semaphore }
+type Budget struct{ free, answers *limit.Semaphore }
 
 // NewBudget returns the budget of a node.
 func NewBudget(env rt.Env) *Budget {
-	return &Budget{fair.NewSemaphore(env, room), fair.NewSemaphore(env, answerRoom)}
+	return &Budget{limit.NewSemaphore(env, room), limit.NewSemaphore(env, answerRoom)}
 }
 
 // Answer is the memory of one answer. It belongs to one task.
 type Answer struct {
 	budget *Budget
-	client fair.Client
+	client limit.Client
 	taken  int64
 }
 
 // Answer returns an empty answer to the client of ctx. Release must follow when it is sent.
-func (b *Budget) Answer(ctx context.Context) Answer { return Answer{budget: b, client: fair.Of(ctx)} }
+func (b *Budget) Answer(ctx context.Context) Answer { return Answer{budget: b, client: limit.Of(ctx)} }
 
 // Hold takes memory until the answer has so many bytes. It returns ErrFull if none is left for this client.
 func (a *Answer) Hold(bytes int) error {
@@ -68,7 +68,7 @@ func (a *Answer) Release() {
 // Document reads a document, and takes memory from a Budget as the bytes come. It belongs to one task.
 type Document struct {
 	budget *Budget
-	client fair.Client
+	client limit.Client
 	src    io.Reader
 	size   int64 // bytes that were read
 	taken  int64
@@ -76,7 +76,7 @@ type Document struct {
 
 // Document returns a reader of src, for the client of ctx. Release must follow when the request is over.
 func (b *Budget) Document(ctx context.Context, src io.Reader) *Document {
-	return &Document{budget: b, client: fair.Of(ctx), src: src}
+	return &Document{budget: b, client: limit.Of(ctx), src: src}
 }
 
 // Read implements io.Reader. It returns ErrFull when no memory is left for this client.

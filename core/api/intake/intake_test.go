@@ -7,7 +7,7 @@ import (
 	"io"
 	"testing"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/sim/sched"
 )
@@ -40,11 +40,11 @@ func TestBudget(t *testing.T) {
 	}
 	second.Release()
 	first.Release()
-	greedy, err := read(fair.With(all, fair.Client{Address: "192.0.2.1"}), room)
+	greedy, err := read(limit.With(all, limit.Client{Address: "192.0.2.1"}), room)
 	if !errors.Is(err, ErrFull) {
 		t.Errorf("one client takes all: %v, want ErrFull", err)
 	}
-	if other, err := read(fair.With(all, fair.Client{Address: "192.0.2.2"}), room/4); err != nil {
+	if other, err := read(limit.With(all, limit.Client{Address: "192.0.2.2"}), room/4); err != nil {
 		t.Errorf("a second client: %v", err)
 	} else {
 		other.Release()

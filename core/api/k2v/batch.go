@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 
-	"granary/core/k2v"
+	"granary/core/store/k2v"
 )
 
 // orNull is a text that JSON shows as null when it is empty.

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"strings"
 
-	"granary/core/crdt"
-	"granary/core/k2v"
+	"granary/core/lib/crdt"
+	"granary/core/store/k2v"
 )
 
 // condition reads the condition of a write, nil if it has none, and its causality token.

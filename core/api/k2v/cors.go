@@ -4,8 +4,8 @@ import (
 	"errors"
 	"net/http"
 
-	"granary/core/bucket"
-	"granary/core/cors"
+	"granary/core/s3/cors"
+	"granary/core/store/bucket"
 )
 
 // crossOrigin lets the page that made the request read the answer, if the bucket's rules say so. It comes

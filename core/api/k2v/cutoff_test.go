@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/quorum"
+	"granary/core/cluster/quorum"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
 )
 
 // cutOffBuckets ends every running request, as a node does that has lost its lease.

@@ -8,15 +8,15 @@ import (
 	"strconv"
 
 	"granary/core/api/intake"
-	"granary/core/auth"
-	"granary/core/block"
-	"granary/core/bucket"
-	"granary/core/fair"
-	"granary/core/k2v"
-	"granary/core/quorum"
-	"granary/core/quota"
-	"granary/core/rpc"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/limit"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/s3/auth"
+	"granary/core/service/quota"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/k2v"
 )
 
 // statuses are those of the codes that are ever answered.
@@ -46,7 +46,7 @@ var kinds = []struct {
 	{k2v.ErrTooManyPolls, "SlowDown"},
 	{bucket.ErrClosed, "OutcomeUnknown"},
 	{block.ErrDiskFull, "InsufficientStorage"},
-	{fair.ErrTooFast, "SlowDown"},
+	{limit.ErrTooFast, "SlowDown"},
 	{intake.ErrFull, "SlowDown"},
 	{rpc.ErrOverloaded, "SlowDown"},
 	{quorum.ErrUnavailable, "ServiceUnavailable"},
@@ -147,7 +147,7 @@ func (c *call) fail(err error) error {
 	}
 	if status == http.StatusServiceUnavailable {
 		wait := 2
-		if fast := (*fair.TooFast)(nil); errors.As(err, &fast) {
+		if fast := (*limit.TooFast)(nil); errors.As(err, &fast) {
 			wait = fast.RetryAfter()
 		}
 		c.w.Header().Set("Retry-After", strconv.Itoa(wait))

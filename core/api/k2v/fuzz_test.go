@@ -14,12 +14,12 @@ import (
 	"time"
 
 	"granary/core/api/intake"
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/cors"
-	"granary/core/crdt"
-	"granary/core/k2v"
+	"granary/core/lib/crdt"
 	"granary/core/rt"
+	"granary/core/s3/auth"
+	"granary/core/s3/cors"
+	"granary/core/store/bucket"
+	"granary/core/store/k2v"
 	"granary/sim/sched"
 )
 

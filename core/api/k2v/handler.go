@@ -12,14 +12,14 @@ import (
 	"granary/core/api/audit"
 	"granary/core/api/intake"
 	"granary/core/api/signer"
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/cors"
-	"granary/core/crdt"
-	"granary/core/fair"
-	"granary/core/k2v"
-	"granary/core/quota"
+	"granary/core/lib/crdt"
+	"granary/core/lib/limit"
 	"granary/core/rt"
+	"granary/core/s3/auth"
+	"granary/core/s3/cors"
+	"granary/core/service/quota"
+	"granary/core/store/bucket"
+	"granary/core/store/k2v"
 )
 
 // Service is the name of the service that requests are signed for.
@@ -82,7 +82,7 @@ type Config struct {
 	// Documents is the memory for documents, which other endpoints may share; nil: one of its own.
 	Documents *intake.Budget
 	// Rates limits the requests and bytes of each client, which other endpoints may share; nil: nothing does.
-	Rates *fair.Rates
+	Rates *limit.Rates
 	// Audit takes an entry for each request; nil: nobody does.
 	Audit audit.Sink
 	// Quotas admits the values that are written; nil admits all.
@@ -132,7 +132,7 @@ var errAborted = errors.New("the answer was cut off")
 
 // ServeHTTP answers one request. It panics with http.ErrAbortHandler when an answer cannot be ended.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{Handler: h, ctx: fair.Arrived(r)}
+	c := &call{Handler: h, ctx: limit.Arrived(r)}
 	c.w, c.http = h.Rates.Paced(w, r, &c.ctx)
 	began := h.Env.Now()
 	w.Header()["Server"] = []string{"granary"}

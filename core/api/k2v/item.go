@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/crdt"
-	"granary/core/k2v"
+	"granary/core/lib/crdt"
+	"granary/core/store/k2v"
 )
 
 // form is how an item may be answered.

@@ -1,8 +1,8 @@
 package k2v
 
 import (
-	"granary/core/k2v"
-	"granary/core/quota"
+	"granary/core/service/quota"
+	"granary/core/store/k2v"
 )
 
 // admitWrites denies writes that exceed a quota. Otherwise they count until done is called. A request that

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"granary/core/api/intake"
-	"granary/core/auth"
-	"granary/core/k2v"
+	"granary/core/s3/auth"
+	"granary/core/store/k2v"
 )
 
 // operation is one row of the API.

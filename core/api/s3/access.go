@@ -7,13 +7,13 @@ import (
 	"net/netip"
 
 	"granary/core/api/signer"
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/cors"
-	"granary/core/object"
-	"granary/core/policy"
-	"granary/core/table"
-	"granary/core/website"
+	"granary/core/s3/auth"
+	"granary/core/s3/cors"
+	"granary/core/s3/policy"
+	"granary/core/s3/website"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+	"granary/core/store/table"
 )
 
 // signed returns the request as the signature covers it.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/bucket"
-	"granary/core/fair"
-	"granary/core/policy"
+	"granary/core/lib/limit"
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
 )
 
 // setPolicy gives the bucket a policy of these statements.
@@ -86,7 +86,7 @@ func TestUnsignedBudget(t *testing.T) {
 	w.setPolicy(everything)
 	w.put("a", "x")
 	get := ask{method: "GET", target: "/bucket/a", key: "-"}
-	others := fair.Client{}
+	others := limit.Client{}
 	for range 1024 {
 		if !w.h.unsigned.TryAcquire(others) {
 			t.Fatal("the share is not 1024")

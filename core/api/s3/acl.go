@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/object"
-	"granary/core/policy"
+	"granary/core/s3/policy"
+	"granary/core/store/object"
 )
 
 // everybody is the group of requests without a signature, in access control lists.

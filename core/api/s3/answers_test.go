@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/auth"
-	"granary/core/goldentest"
-	"granary/core/object"
+	"granary/core/lib/golden"
+	"granary/core/s3/auth"
+	"granary/core/store/object"
 )
 
 // transcript writes what was asked and answered: status, headers in order, body.
@@ -68,7 +68,7 @@ func TestAnswers(t *testing.T) {
 	} {
 		chapter(s)
 	}
-	goldentest.Check(t, "testdata/answers.txt", s.b.String())
+	golden.Check(t, "testdata/answers.txt", s.b.String())
 }
 
 func answersBuckets(s *transcript) {

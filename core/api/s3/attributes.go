@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/object"
+	"granary/core/store/object"
 )
 
 // attributes are what a GetObjectAttributes may ask for.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/bucket"
-	"granary/core/object"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // TestActiveContent: a browser takes an object for what its type says, and runs scripts in it only as a page

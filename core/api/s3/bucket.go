@@ -5,9 +5,9 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/bucket"
-	"granary/core/fair"
-	"granary/core/quorum"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/limit"
+	"granary/core/store/bucket"
 )
 
 // listBuckets answers ListBuckets: the buckets in which the signer has a grant.
@@ -106,7 +106,7 @@ func (c *call) createBucket() error {
 		return refuse("InvalidLocationConstraint", "This endpoint's region is "+c.h.region+".").
 			with("LocationConstraint", printable(region))
 	}
-	owner := fair.Client{Credential: string(c.signer.ID)}
+	owner := limit.Client{Credential: string(c.signer.ID)}
 	c.h.creating.TryAcquire(owner)
 	defer c.h.creating.Release(owner, 1)
 	if err := c.mayOwnAnother(int(c.h.creating.Held(owner) - 1)); err != nil {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/auth"
-	"granary/core/object"
+	"granary/core/s3/auth"
+	"granary/core/store/object"
 )
 
 // upload makes an object of parts, each sent with a checksum unless sent is none.

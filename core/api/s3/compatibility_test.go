@@ -5,18 +5,18 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/goldentest"
+	"granary/core/lib/golden"
 )
 
 func TestCompatibilityPage(t *testing.T) {
-	goldentest.Check(t, "../../../docs/s3-compatibility.md", compatibilityPage())
+	golden.Check(t, "../../../docs/s3-compatibility.md", compatibilityPage())
 }
 
 // checkAction checks that policies can say something about an operation.
 func checkAction(t *testing.T, o *operation) {
 	t.Helper()
 	if o.at == atObject && !o.action.OnObject() || o.action.Permissions() == 0 {
-		t.Errorf("%s: the action %s is not one of core/policy, or not of an object", o.name, o.action)
+		t.Errorf("%s: the action %s is not one of core/s3/policy, or not of an object", o.name, o.action)
 	}
 }
 

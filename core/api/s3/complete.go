@@ -7,9 +7,9 @@ import (
 	"errors"
 	"strings"
 
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/object"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // completeUpload answers CompleteMultipartUpload.

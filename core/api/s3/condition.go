@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/object"
+	"granary/core/store/object"
 )
 
 // conditions are the preconditions of a read or of a copy's source. Zero fields are absent.

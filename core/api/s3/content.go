@@ -9,10 +9,10 @@ import (
 	"maps"
 	"net/http"
 
-	"granary/core/auth"
-	"granary/core/object"
 	"granary/core/rt"
-	"granary/core/ssec"
+	"granary/core/s3/auth"
+	"granary/core/s3/ssec"
+	"granary/core/store/object"
 )
 
 // content is the content to store, from the body of a request or a copy. It verifies while it is read, and

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/object"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // copySource is a parsed x-amz-copy-source.

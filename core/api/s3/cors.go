@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"granary/core/bucket"
-	"granary/core/cors"
+	"granary/core/s3/cors"
+	"granary/core/store/bucket"
 )
 
 // crossOrigin sets the CORS headers of the answer, if the bucket's rules allow the page's origin. It runs

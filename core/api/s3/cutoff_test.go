@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/bucket"
-	"granary/core/quorum"
+	"granary/core/cluster/quorum"
+	"granary/core/store/bucket"
 )
 
 // cutOffBuckets ends every running request, as a node does that has lost its lease.

@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	"granary/core/auth"
-	"granary/core/object"
+	"granary/core/s3/auth"
+	"granary/core/store/object"
 )
 
 // others are the names of elements that a parser does not read.

@@ -6,19 +6,19 @@ import (
 	"strings"
 
 	"granary/core/api/intake"
-	"granary/core/auth"
-	"granary/core/block"
-	"granary/core/bucket"
-	"granary/core/cors"
-	"granary/core/fair"
-	"granary/core/lifecycle"
-	"granary/core/object"
-	"granary/core/policy"
-	"granary/core/quorum"
-	"granary/core/quota"
-	"granary/core/rpc"
-	"granary/core/tag"
-	"granary/core/website"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/limit"
+	"granary/core/lib/rpc"
+	"granary/core/s3/auth"
+	"granary/core/s3/cors"
+	"granary/core/s3/lifecycle"
+	"granary/core/s3/policy"
+	"granary/core/s3/tagging"
+	"granary/core/s3/website"
+	"granary/core/service/quota"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // code is one row of the table of S3 error codes.
@@ -133,7 +133,7 @@ var kinds = []struct {
 	{quorum.ErrUnknown, "OutcomeUnknown", true},
 	{bucket.ErrClosed, "OutcomeUnknown", true},
 	{block.ErrDiskFull, "InsufficientStorage", true},
-	{fair.ErrTooFast, "SlowDown", true},
+	{limit.ErrTooFast, "SlowDown", true},
 	{intake.ErrFull, "SlowDown", true},
 	{rpc.ErrOverloaded, "SlowDown", true},
 	{block.ErrLost, "BlockLost", true},
@@ -173,7 +173,7 @@ var kinds = []struct {
 	{bucket.ErrRevoked, "AccessDenied", true},
 	{quota.ErrExceeded, "QuotaExceeded", true},
 	{cors.ErrInvalid, "InvalidRequest", true},
-	{tag.ErrInvalid, "InvalidTag", true},
+	{tagging.ErrInvalid, "InvalidTag", true},
 	{lifecycle.ErrInvalid, "InvalidArgument", true},
 	{website.ErrInvalid, "InvalidArgument", true},
 }
@@ -260,7 +260,7 @@ func classify(err error, writes bool) *failure {
 			message = codeOf[k.code].message + " " + err.Error()
 		}
 		f := refuseCause(k.code, message, err)
-		if fast := (*fair.TooFast)(nil); errors.As(err, &fast) {
+		if fast := (*limit.TooFast)(nil); errors.As(err, &fast) {
 			f.wait = fast.RetryAfter()
 		}
 		return f

@@ -8,14 +8,14 @@ import (
 	"sync"
 	"time"
 
-	"granary/core/bucket"
-	"granary/core/cors"
-	"granary/core/lifecycle"
-	"granary/core/object"
-	"granary/core/policy"
-	"granary/core/ssec"
-	"granary/core/tag"
-	"granary/core/website"
+	"granary/core/s3/cors"
+	"granary/core/s3/lifecycle"
+	"granary/core/s3/policy"
+	"granary/core/s3/ssec"
+	"granary/core/s3/tagging"
+	"granary/core/s3/website"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // fakeStore is Objects and Buckets in memory, for one process and any number of tasks.
@@ -141,7 +141,7 @@ func (s *fakeStore) SetSite(_ context.Context, b bucket.Bucket, site *website.Si
 	return nil
 }
 
-func (f fakeBuckets) SetTags(_ context.Context, b bucket.Bucket, tags tag.Set) error {
+func (f fakeBuckets) SetTags(_ context.Context, b bucket.Bucket, tags tagging.Set) error {
 	defer f.lock()()
 	b.Tags = tags
 	f.buckets[b.Name] = b

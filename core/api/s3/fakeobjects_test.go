@@ -9,11 +9,11 @@ import (
 	"sort"
 	"strings"
 
-	"granary/core/bucket"
-	"granary/core/hlc"
-	"granary/core/object"
-	"granary/core/quorum"
-	"granary/core/ssec"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/hlc"
+	"granary/core/s3/ssec"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 func (s *fakeStore) stamp() hlc.Stamp { return hlc.At(s.now()) }

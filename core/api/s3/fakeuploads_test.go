@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/bucket"
-	"granary/core/object"
-	"granary/core/ssec"
+	"granary/core/s3/ssec"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 func (s *fakeStore) CreateUpload(_ context.Context, b bucket.BucketID, k object.Key, h []object.Header,

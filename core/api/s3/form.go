@@ -13,9 +13,9 @@ import (
 	"unicode"
 
 	"granary/core/api/signer"
-	"granary/core/auth"
-	"granary/core/object"
-	"granary/core/tag"
+	"granary/core/s3/auth"
+	"granary/core/s3/tagging"
+	"granary/core/store/object"
 )
 
 // form is the body of a PostObject: fields, then one file.
@@ -84,7 +84,7 @@ func (f *form) header(request http.Header) (http.Header, error) {
 		case "acl":
 			name = "x-amz-acl"
 		case "tagging":
-			tags, err := parseTagging([]byte(field.Value), tag.ObjectMax)
+			tags, err := parseTagging([]byte(field.Value), tagging.ObjectMax)
 			if err != nil {
 				return nil, err
 			}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/signer"
 
-	"granary/core/auth"
+	"granary/core/s3/auth"
 )
 
 // formAsk is a form in the making. Fields are "name=value".

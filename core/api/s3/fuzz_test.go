@@ -12,8 +12,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"granary/core/bucket"
-	"granary/core/object"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 //fuzz:strangers

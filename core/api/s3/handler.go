@@ -15,14 +15,14 @@ import (
 	"granary/core/api/audit"
 	"granary/core/api/intake"
 	"granary/core/api/signer"
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/fair"
-	"granary/core/lifecycle"
-	"granary/core/object"
-	"granary/core/outbound"
+	"granary/core/lib/limit"
 	"granary/core/rt"
-	"granary/core/ssec"
+	"granary/core/rt/outbound"
+	"granary/core/s3/auth"
+	"granary/core/s3/lifecycle"
+	"granary/core/s3/ssec"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // Config has the parts of a Handler. Env, Objects, Buckets and Region must be set.
@@ -50,7 +50,7 @@ type Config struct {
 	// Documents is the memory for documents, which other endpoints may share; nil: one of its own.
 	Documents *intake.Budget
 	// Rates limits the requests and bytes of each client, which other endpoints may share; nil: nothing does.
-	Rates *fair.Rates
+	Rates *limit.Rates
 	// BucketsMax is how many buckets a key may create; 0: any number.
 	BucketsMax int
 	// LifecycleDay is the day that lifecycle rules count in, for the header x-amz-expiration.
@@ -75,14 +75,14 @@ type Handler struct {
 	ids       *rand.Rand
 	verifier  auth.Verifier
 	free      buffers
-	unsigned  *fair.Semaphore
-	downloads *fair.Semaphore // from the sources of imports
-	creating  *fair.Semaphore // counts the buckets that each key is creating
+	unsigned  *limit.Semaphore
+	downloads *limit.Semaphore // from the sources of imports
+	creating  *limit.Semaphore // counts the buckets that each key is creating
 	// These are as in Config.
 	ready      func() error
 	encrypted  func() bool
 	documents  *intake.Budget
-	rates      *fair.Rates
+	rates      *limit.Rates
 	bucketsMax int
 	quotas     Quotas
 	audit      audit.Sink
@@ -106,9 +106,9 @@ func New(c Config) *Handler {
 		host: c.Env.Self().Short(), ids: c.Env.Rand("s3 request id"),
 		verifier:  auth.Verifier{Region: c.Region, Service: "s3", V2: c.SigV2, Lock: c.Env.NewLock()},
 		free:      buffers{lock: c.Env.NewLock()},
-		unsigned:  fair.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
-		downloads: fair.NewSemaphore(c.Env, downloadsMax).Sparing(downloadsMax / 4),
-		creating:  fair.NewSemaphore(c.Env, math.MaxInt64),
+		unsigned:  limit.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
+		downloads: limit.NewSemaphore(c.Env, downloadsMax).Sparing(downloadsMax / 4),
+		creating:  limit.NewSemaphore(c.Env, math.MaxInt64),
 		documents: c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas,
 		audit: c.Audit, outbound: c.Outbound, lifecycleDay: c.LifecycleDay,
 	}
@@ -173,7 +173,7 @@ var errAborted = errors.New("the answer was cut off")
 
 // ServeHTTP answers one request. It panics with http.ErrAbortHandler if it cannot complete an answer.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{h: h, ctx: fair.Arrived(r), id: h.newID(), began: h.env.Now(), opName: "Unknown"}
+	c := &call{h: h, ctx: limit.Arrived(r), id: h.newID(), began: h.env.Now(), opName: "Unknown"}
 	c.w, c.http = h.rates.Paced(w, r, &c.ctx)
 	c.path, c.query = requestLine(r)
 	header := w.Header()
@@ -227,7 +227,7 @@ func (c *call) serve() error {
 		}
 	}
 	if c.anonymous() {
-		client := fair.Of(c.ctx)
+		client := limit.Of(c.ctx)
 		if !c.h.unsigned.TryShare(client, 1) {
 			return refuse("SlowDown", "Too many requests without a signature are under way: try again.")
 		}

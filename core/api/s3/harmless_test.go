@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/object"
+	"granary/core/store/object"
 )
 
 // TestHarmless sends what has no effect at S3, known and invented: each request does what it does without.

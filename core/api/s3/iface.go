@@ -6,15 +6,15 @@ import (
 	"time"
 
 	"granary/core/api/signer"
-	"granary/core/bucket"
-	"granary/core/cors"
-	"granary/core/lifecycle"
-	"granary/core/object"
-	"granary/core/policy"
-	"granary/core/quota"
-	"granary/core/ssec"
-	"granary/core/tag"
-	"granary/core/website"
+	"granary/core/s3/cors"
+	"granary/core/s3/lifecycle"
+	"granary/core/s3/policy"
+	"granary/core/s3/ssec"
+	"granary/core/s3/tagging"
+	"granary/core/s3/website"
+	"granary/core/service/quota"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // Objects has the operations on objects. Errors are of the kinds of packages object and quorum. A failed
@@ -109,7 +109,7 @@ type Buckets interface {
 	// SetSite configures a bucket as a web site; nil: it is none.
 	SetSite(ctx context.Context, b bucket.Bucket, site *website.Site) error
 	// SetTags replaces a bucket's tags; none removes them.
-	SetTags(ctx context.Context, b bucket.Bucket, tags tag.Set) error
+	SetTags(ctx context.Context, b bucket.Bucket, tags tagging.Set) error
 	// SetLifecycle replaces the rules by which a bucket's objects expire; none removes them.
 	SetLifecycle(ctx context.Context, b bucket.Bucket, rules lifecycle.Rules) error
 	// SetVersioning enables or suspends the versions of a bucket.

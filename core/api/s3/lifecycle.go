@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/lifecycle"
-	"granary/core/object"
+	"granary/core/s3/lifecycle"
+	"granary/core/store/object"
 )
 
 // expiration sets the header that says when an object expires, if a rule does.

@@ -1,6 +1,6 @@
 package s3
 
-import "granary/core/cors"
+import "granary/core/s3/cors"
 
 // Limits of one request, in bytes unless said otherwise. Those of objects are in package object.
 const (

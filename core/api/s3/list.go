@@ -1,7 +1,7 @@
 package s3
 
 import (
-	"granary/core/object"
+	"granary/core/store/object"
 )
 
 // listing has the common parameters of ListObjects, in both versions, and ListObjectVersions.

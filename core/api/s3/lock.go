@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/bucket"
-	"granary/core/object"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // The headers of a version's lock, in requests and answers.

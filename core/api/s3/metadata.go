@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/auth"
-	"granary/core/object"
-	"granary/core/website"
+	"granary/core/s3/auth"
+	"granary/core/s3/website"
+	"granary/core/store/object"
 )
 
 // keptHeaders are the standard headers that are stored with an object, by their canonical names, in order.

@@ -4,8 +4,8 @@ import (
 	"encoding/hex"
 	"net/http"
 
-	"granary/core/auth"
-	"granary/core/object"
+	"granary/core/s3/auth"
+	"granary/core/store/object"
 )
 
 // createUpload answers CreateMultipartUpload.

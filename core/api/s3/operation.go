@@ -3,7 +3,7 @@ package s3
 import (
 	"net/http"
 
-	"granary/core/policy"
+	"granary/core/s3/policy"
 )
 
 // level says what a request's path names: the service, a bucket or an object.
@@ -94,7 +94,7 @@ type operation struct {
 	name   string
 	method string
 	at     level
-	action policy.Action // action that grants and policies must allow; rows of core/policy/action.go
+	action policy.Action // action that grants and policies must allow; rows of core/s3/policy/action.go
 	writes bool          // changes what is stored
 	run    func(*call) error
 }

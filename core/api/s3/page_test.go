@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/policy"
+	"granary/core/s3/policy"
 )
 
 // compatibilityPage renders the tables of operations, headers and parameters as the Markdown page

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/policy"
+	"granary/core/s3/policy"
 )
 
 // getPolicy answers GetBucketPolicy.

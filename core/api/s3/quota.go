@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
-	"granary/core/bucket"
-	"granary/core/object"
-	"granary/core/quota"
 	"granary/core/rt"
+	"granary/core/service/quota"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // admit refuses content that a quota does not allow. Replaces is as in quota.Write. What is admitted counts

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/object"
-	"granary/core/quota"
+	"granary/core/service/quota"
+	"granary/core/store/object"
 )
 
 // fakeQuotas records what is asked for.

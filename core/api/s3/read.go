@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/object"
+	"granary/core/store/object"
 )
 
 // getObject answers GetObject. The head of the answer is sent only when the first block is in hand.

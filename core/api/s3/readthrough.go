@@ -8,12 +8,12 @@ import (
 	"time"
 	"unicode"
 
-	"granary/core/bucket"
-	"granary/core/fair"
-	"granary/core/hlc"
-	"granary/core/object"
+	"granary/core/lib/hlc"
+	"granary/core/lib/limit"
 	"granary/core/rt"
-	"granary/core/s3client"
+	s3client "granary/core/s3/client"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 const (
@@ -132,10 +132,10 @@ func (c *call) answerFrom(from *s3client.Bucket, info *object.Info) error {
 	}
 	wait, cancel := c.h.env.WithTimeout(c.ctx, downloadWait)
 	defer cancel()
-	if err := c.h.downloads.Acquire(wait, fair.Of(c.ctx)); err != nil {
+	if err := c.h.downloads.Acquire(wait, limit.Of(c.ctx)); err != nil {
 		return refuse("SlowDown", "The bucket is being imported, and too many downloads need its source.")
 	}
-	defer c.h.downloads.Release(fair.Of(c.ctx), 1)
+	defer c.h.downloads.Release(limit.Of(c.ctx), 1)
 	v := &s3client.Version{Key: string(c.key), ETag: info.ETag}
 	err = from.Get(c.ctx, v, e.off, e.length, func(body io.Reader) error {
 		c.describe(info, s, e)

@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/auth"
-	"granary/core/block"
-	"granary/core/bucket"
-	"granary/core/object"
-	"granary/core/quorum"
-	"granary/core/rpc"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/rpc"
+	"granary/core/s3/auth"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // TestBadInput holds a table of requests that must be refused with a clear code, and that lose nothing.

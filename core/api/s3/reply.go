@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/auth"
-	"granary/core/object"
 	"granary/core/rt"
+	"granary/core/s3/auth"
+	"granary/core/store/object"
 )
 
 // set sets a header of the answer; name is canonical.

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/hlc"
-	"granary/core/object"
+	"granary/core/lib/hlc"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 
 	"github.com/minio/minio-go/v7/pkg/signer"
 	"pgregory.net/rapid"

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/bucket"
-	"granary/core/object"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // late is a body that comes after something has happened.

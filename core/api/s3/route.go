@@ -8,8 +8,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"granary/core/bucket"
-	"granary/core/object"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // route finds the bucket and key of the request, and parses its parameters.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/auth"
+	"granary/core/s3/auth"
 )
 
 // rightAnswers says what the answer to an operation that succeeds holds.

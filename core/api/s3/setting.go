@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/policy"
+	"granary/core/s3/policy"
 )
 
 // setting is a setting of S3 that has a fixed value here. A Get returns it, and a Put of exactly this value

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"testing"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 )
 
 // from sets the address of a request's client.
@@ -17,7 +17,7 @@ func from(address string) func(*http.Request) {
 func TestRates(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "x")
-	w.h.rates = fair.NewRates(w.env, 1, 0)
+	w.h.rates = limit.NewRates(w.env, 1, 0)
 	get := ask{method: "GET", target: "/bucket/a", tamper: from("192.0.2.1:1")}
 	for range 5 {
 		w.must(200, get)
@@ -42,7 +42,7 @@ func TestBucketsMax(t *testing.T) {
 	w.must(200, create("second"))
 	w.refused(400, "TooManyBuckets", create("third"))
 	w.must(204, ask{method: "DELETE", target: "/second"})
-	another := fair.Client{Credential: adminKey} // a creation that is under way
+	another := limit.Client{Credential: adminKey} // a creation that is under way
 	w.h.creating.TryAcquire(another)
 	w.refused(503, "SlowDown", create("third"))
 	w.h.creating.Release(another, 1)

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/bucket"
-	"granary/core/object"
 	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 	"granary/sim/sched"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"granary/core/object"
+	"granary/core/store/object"
 )
 
 // span is the requested part of an object: all, a part, or a range of bytes.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 
-	"granary/core/ssec"
+	"granary/core/s3/ssec"
 )
 
 // Prefixes of the three headers of a customer's key: for the object, and for a copy's source.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/object"
+	"granary/core/store/object"
 )
 
 // customer returns the three headers of a customer's key, which begin with prefix.

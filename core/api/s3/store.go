@@ -3,8 +3,8 @@ package s3
 import (
 	"context"
 
-	"granary/core/bucket"
-	"granary/core/object"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 var _ Buckets = (*bucket.Store)(nil)

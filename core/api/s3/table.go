@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/object"
+	"granary/core/store/object"
 )
 
 // verdict says how a header or parameter is handled.

@@ -6,10 +6,10 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/bucket"
-	"granary/core/object"
-	"granary/core/policy"
-	"granary/core/tag"
+	"granary/core/s3/policy"
+	"granary/core/s3/tagging"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // judgedTags are the tags of an object by which a policy judged a request. They are read when a policy names
@@ -17,7 +17,7 @@ import (
 type judgedTags struct {
 	read func() (object.Info, error) // nil: they cannot be read now
 	done bool
-	set  tag.Set
+	set  tagging.Set
 	err  error
 }
 
@@ -25,7 +25,7 @@ type judgedTags struct {
 var errTagsUnread = errors.New("the policy names the object's tags, which were not read before")
 
 // get returns the tags. Its error is kept.
-func (t *judgedTags) get() tag.Set {
+func (t *judgedTags) get() tagging.Set {
 	if t.done {
 		return t.set
 	}
@@ -63,14 +63,14 @@ func (c *call) seen(b *bucket.Bucket, action policy.Action, info *object.Info, j
 }
 
 // tagsOf returns the tags of an object.
-func tagsOf(info *object.Info) tag.Set {
-	tags, _ := tag.Parse(object.TaggingOf(info.Headers)) // SetTags and writes store none that is malformed
+func tagsOf(info *object.Info) tagging.Set {
+	tags, _ := tagging.Parse(object.TaggingOf(info.Headers)) // SetTags and writes store none that is malformed
 	return tags
 }
 
 // checkTags checks the tags of an object or a bucket, which may have so many.
-func checkTags(tags tag.Set, most int) error {
-	if len(tags) > most && most == tag.ObjectMax {
+func checkTags(tags tagging.Set, most int) error {
+	if len(tags) > most && most == tagging.ObjectMax {
 		return refuse("BadRequest", "Object tags cannot be greater than "+itoa(int64(most)))
 	} else if len(tags) > most {
 		return refuse("BadRequest", "Bucket tag count cannot be greater than "+itoa(int64(most)))
@@ -90,9 +90,9 @@ func (c *call) newHeaders() ([]object.Header, error) {
 
 // sentTags returns the tags that the request's header gives an object, in the form of the stored one.
 func (c *call) sentTags() (string, error) {
-	tags, err := tag.Parse(strings.Join(c.fields[object.HeaderTagging], "&"))
+	tags, err := tagging.Parse(strings.Join(c.fields[object.HeaderTagging], "&"))
 	if err == nil {
-		err = checkTags(tags, tag.ObjectMax)
+		err = checkTags(tags, tagging.ObjectMax)
 	}
 	if err != nil || len(tags) == 0 {
 		return "", err
@@ -154,7 +154,7 @@ func (c *call) getObjectTags() error {
 
 // putObjectTags answers PutObjectTagging. Only its body says which tags the policy has to judge.
 func (c *call) putObjectTags() error {
-	tags, err := c.readTags(tag.ObjectMax)
+	tags, err := c.readTags(tagging.ObjectMax)
 	if err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ func (c *call) deleteObjectTags() error {
 }
 
 // setTags replaces the tags of the object, or of the version that the request names.
-func (c *call) setTags(tags tag.Set, status int) error {
+func (c *call) setTags(tags tagging.Set, status int) error {
 	if err := c.admitTags(tags.String()); err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ func (c *call) getBucketTags() error {
 
 // putBucketTags answers PutBucketTagging.
 func (c *call) putBucketTags() error {
-	tags, err := c.readTags(tag.BucketMax)
+	tags, err := c.readTags(tagging.BucketMax)
 	if err != nil {
 		return err
 	}
@@ -213,7 +213,7 @@ func (c *call) deleteBucketTags() error {
 }
 
 // readTags reads the document of the request, with at most so many tags.
-func (c *call) readTags(most int) (tag.Set, error) {
+func (c *call) readTags(most int) (tagging.Set, error) {
 	b, err := c.readDocument(taggingMax, digestsChecked)
 	if err != nil {
 		return nil, err
@@ -228,15 +228,15 @@ type tagElement struct {
 }
 
 // tag returns the tag; both its elements must be there.
-func (x *tagElement) tag() (tag.Tag, error) {
+func (x *tagElement) tag() (tagging.Tag, error) {
 	if x.Key == nil || x.Value == nil {
-		return tag.Tag{}, malformed(errors.New("a tag needs Key and Value"))
+		return tagging.Tag{}, malformed(errors.New("a tag needs Key and Value"))
 	}
-	return tag.Tag{Key: *x.Key, Value: *x.Value}, nil
+	return tagging.Tag{Key: *x.Key, Value: *x.Value}, nil
 }
 
 // parseTagging parses and checks a document with tags.
-func parseTagging(b []byte, most int) (tag.Set, error) {
+func parseTagging(b []byte, most int) (tagging.Set, error) {
 	var x struct {
 		Set *struct {
 			Tag []tagElement `xml:"Tag"`
@@ -248,7 +248,7 @@ func parseTagging(b []byte, most int) (tag.Set, error) {
 	if x.Set == nil {
 		return nil, malformed(errors.New("no TagSet"))
 	}
-	var tags tag.Set
+	var tags tagging.Set
 	for i := range x.Set.Tag {
 		t, err := x.Set.Tag[i].tag()
 		if err != nil {
@@ -260,7 +260,7 @@ func parseTagging(b []byte, most int) (tag.Set, error) {
 }
 
 // tagging adds the document with tags.
-func (d *doc) tagging(tags tag.Set) {
+func (d *doc) tagging(tags tagging.Set) {
 	d.begin("Tagging")
 	d.open("TagSet")
 	for _, t := range tags {
@@ -271,7 +271,7 @@ func (d *doc) tagging(tags tag.Set) {
 }
 
 // tag adds one tag.
-func (d *doc) tag(t tag.Tag) {
+func (d *doc) tag(t tagging.Tag) {
 	d.open("Tag")
 	d.text("Key", t.Key)
 	d.text("Value", t.Value)

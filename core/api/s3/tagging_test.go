@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/bucket"
-	"granary/core/object"
-	"granary/core/tag"
+	"granary/core/s3/tagging"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // taggingXML is a document with tags, given as key and value in turn.
@@ -48,12 +48,12 @@ func TestBadTags(t *testing.T) {
 		code string
 		tags []string
 	}{
-		{"BadRequest", many(tag.ObjectMax + 1)},
+		{"BadRequest", many(tagging.ObjectMax + 1)},
 		{"InvalidTag", []string{"a", "1", "a", "2"}},
 		{"InvalidTag", []string{"", "1"}},
 		{"InvalidTag", []string{"a", "1;2"}},
-		{"InvalidTag", []string{strings.Repeat("k", tag.KeyMax+1), "1"}},
-		{"InvalidTag", []string{"a", strings.Repeat("v", tag.ValueMax+1)}},
+		{"InvalidTag", []string{strings.Repeat("k", tagging.KeyMax+1), "1"}},
+		{"InvalidTag", []string{"a", strings.Repeat("v", tagging.ValueMax+1)}},
 	} {
 		w := newWorld(t)
 		w.put("a", "x", object.Header{Name: object.HeaderTagging, Value: "kept=1"})
@@ -81,8 +81,8 @@ func TestBadTags(t *testing.T) {
 		}
 	}
 	w := newWorld(t)
-	w.must(204, ask{method: "PUT", target: "/bucket?tagging", body: taggingXML(many(tag.BucketMax)...)})
-	for code, body := range map[string]string{"BadRequest": taggingXML(many(tag.BucketMax + 1)...),
+	w.must(204, ask{method: "PUT", target: "/bucket?tagging", body: taggingXML(many(tagging.BucketMax)...)})
+	for code, body := range map[string]string{"BadRequest": taggingXML(many(tagging.BucketMax + 1)...),
 		"MalformedXML": "<Tagging></Tagging>", "InvalidTag": taggingXML("aws:a", "1")} {
 		w.refused(400, code, ask{method: "PUT", target: "/bucket?tagging", body: body})
 	}
@@ -219,7 +219,7 @@ func TestTagsOfVersions(t *testing.T) {
 func FuzzTaggingXML(f *testing.F) {
 	f.Add([]byte(taggingXML("a", "1", "b", "")))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		tags, err := parseTagging(b, tag.ObjectMax)
+		tags, err := parseTagging(b, tagging.ObjectMax)
 		if err != nil {
 			if f := classify(err, true); f.status >= 500 || len(f.text()) > 9000 {
 				t.Fatalf("%q: %v", b, err)
@@ -228,7 +228,7 @@ func FuzzTaggingXML(f *testing.F) {
 		}
 		var d doc
 		d.tagging(tags)
-		if again, err := parseTagging(d.b, tag.ObjectMax); err != nil || !slices.Equal(tags, again) {
+		if again, err := parseTagging(d.b, tagging.ObjectMax); err != nil || !slices.Equal(tags, again) {
 			t.Fatalf("%q came back as %q, %v", tags, again, err)
 		}
 	})

@@ -5,9 +5,9 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/bucket"
-	"granary/core/object"
-	"granary/core/policy"
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // actionOn returns the action for a version of an object, or for the object if version is empty.

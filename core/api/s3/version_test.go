@@ -7,9 +7,9 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"granary/core/auth"
-	"granary/core/goldentest"
-	"granary/core/object"
+	"granary/core/lib/golden"
+	"granary/core/s3/auth"
+	"granary/core/store/object"
 )
 
 // TestVersions compares the answers about versions and attributes, byte for byte, with testdata/versions.txt.
@@ -49,7 +49,7 @@ func TestVersions(t *testing.T) {
 		s.ask(ask{method: "HEAD", target: fmt.Sprintf("/bucket/parts?partNumber=%d", n),
 			headers: []string{"X-Amz-Checksum-Mode: ENABLED"}})
 	}
-	goldentest.Check(t, "testdata/versions.txt", s.b.String())
+	golden.Check(t, "testdata/versions.txt", s.b.String())
 }
 
 // composite makes an object of the parts 2, 5 and 6, with a checksum of their checksums.

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"granary/core/website"
+	"granary/core/s3/website"
 )
 
 // getWebsite answers GetBucketWebsite.

@@ -17,10 +17,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/auth"
-	"granary/core/bucket"
-	"granary/core/object"
 	"granary/core/rt"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // testEnv is as much of an rt.Env as the endpoint needs, for ordinary goroutines.

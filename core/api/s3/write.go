@@ -4,9 +4,9 @@ import (
 	"context"
 	"net/http"
 
-	"granary/core/auth"
-	"granary/core/object"
 	"granary/core/rt"
+	"granary/core/s3/auth"
+	"granary/core/store/object"
 )
 
 // fullObject is the checksum type of an object that was written in one request.

@@ -5,8 +5,8 @@ import (
 	"context"
 	"errors"
 
-	"granary/core/auth"
-	"granary/core/bucket"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
 )
 
 // Keys has the access keys; *bucket.Store implements it.

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"granary/core/website"
+	"granary/core/s3/website"
 )
 
 // passed are the headers of a visitor's request that the S3 endpoint sees.

@@ -10,11 +10,11 @@ import (
 	"strings"
 
 	"granary/core/api/audit"
-	"granary/core/bucket"
-	"granary/core/fair"
-	"granary/core/object"
+	"granary/core/lib/limit"
 	"granary/core/rt"
-	"granary/core/website"
+	"granary/core/s3/website"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 // Buckets has the operations on buckets.
@@ -42,7 +42,7 @@ type Config struct {
 	// "*.example.org" reserves all names below example.org, unless an equal or longer domain has sites.
 	Reserved []string
 	// Rates are those of S3. A visit counts as one request, whatever it asks of S3.
-	Rates *fair.Rates
+	Rates *limit.Rates
 	// Audit takes an entry for each visit that asked nothing of S3.
 	Audit audit.Sink
 }
@@ -67,11 +67,11 @@ type visit struct {
 
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	ctx := fair.Arrived(r)
-	v := &visit{h: h, http: r.WithContext(fair.Counted(ctx)), w: w}
+	ctx := limit.Arrived(r)
+	v := &visit{h: h, http: r.WithContext(limit.Counted(ctx)), w: w}
 	defer v.audit()
 	w.Header()["Server"] = []string{"granary"}
-	if fast, ok := errors.AsType[*fair.TooFast](h.Rates.Enter(ctx)); ok {
+	if fast, ok := errors.AsType[*limit.TooFast](h.Rates.Enter(ctx)); ok {
 		v.explain(refusal{Status: http.StatusServiceUnavailable, Code: "SlowDown",
 			Message: "Too many requests have come from your address.", Wait: strconv.Itoa(fast.RetryAfter())})
 		return

@@ -11,12 +11,12 @@ import (
 	"testing"
 
 	"granary/core/api/audit"
-	"granary/core/bucket"
-	"granary/core/fair"
-	"granary/core/object"
-	"granary/core/quorum"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/limit"
 	"granary/core/rt"
-	"granary/core/website"
+	"granary/core/s3/website"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
 	"granary/sim/sched"
 )
 
@@ -26,7 +26,7 @@ type shelf struct {
 	objects map[string]string      // content by key
 	headers map[string]http.Header // kept with it
 	secret  map[string]bool        // keys that need a signature
-	rates   *fair.Rates
+	rates   *limit.Rates
 	lists   int
 }
 
@@ -222,7 +222,7 @@ func TestRatesAndAudit(t *testing.T) {
 	world := sched.New(sched.Options{})
 	defer world.Stop()
 	s, env := newShelf(), world.NewEnv(rt.NodeID{1}, "node")
-	s.rates = fair.NewRates(env, 1, 0)
+	s.rates = limit.NewRates(env, 1, 0)
 	var got []string
 	h := New(Config{Env: env, Buckets: s, Objects: s, S3: s, Rates: s.rates, Audit: func(e audit.Entry) {
 		got = append(got, fmt.Sprintln(e.API, e.From, e.Bucket, e.Object, e.Status, e.Error))

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"granary/core/object"
-	"granary/core/table"
+	"granary/core/store/object"
+	"granary/core/store/table"
 )
 
 // texts are the endings of keys whose objects become smaller by compression.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/bucket"
-	"granary/core/website"
+	"granary/core/s3/website"
+	"granary/core/store/bucket"
 )
 
 // squatter has created a site under every bucket name.

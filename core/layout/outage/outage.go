@@ -1,6 +1,6 @@
 // Package outage says which requests stop when nodes are lost.
 //
-// A Cluster has the quorums that its requests need: as things are now (core/migration makes it), or in a
+// A Cluster has the quorums that its requests need: as things are now (core/cluster/migration makes it), or in a
 // planned layout (Of). Without says what stops without some nodes. Survey says what the loss of any single
 // site or node would stop. All of it is pure.
 package outage

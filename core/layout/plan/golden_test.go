@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"granary/core/goldentest"
 	"granary/core/layout"
+	"granary/core/lib/golden"
 )
 
 // event is a change of the well-known cluster.
@@ -31,13 +31,13 @@ func events() []event {
 func TestText(t *testing.T) {
 	first := Input{Roles: talk(), Params: layout.DefaultParams(), Names: names()}
 	r := make1(t, first)
-	goldentest.Check(t, "testdata/first.txt", r.Text())
+	golden.Check(t, "testdata/first.txt", r.Text())
 	for _, e := range events() {
 		in := Input{
 			Previous: r.Next, Roles: e.roles, Params: layout.DefaultParams(), Names: names(),
 			AnyBandwidth: 100_000_000,
 		}
-		goldentest.Check(t, "testdata/"+e.name+".txt", make1(t, in).Text())
+		golden.Check(t, "testdata/"+e.name+".txt", make1(t, in).Text())
 	}
 	order, err := Buy(Purchase{
 		Roles: talk(), Params: layout.DefaultParams(), Names: names(), Target: 25 * terabyte,
@@ -46,7 +46,7 @@ func TestText(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	goldentest.Check(t, "testdata/order.txt", order.Text())
+	golden.Check(t, "testdata/order.txt", order.Text())
 	refused := Input{Roles: talk()[:2], Params: layout.DefaultParams(), Names: names()}
-	goldentest.Check(t, "testdata/refused.txt", make1(t, refused).Text())
+	golden.Check(t, "testdata/refused.txt", make1(t, refused).Text())
 }

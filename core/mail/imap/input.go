@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/rt"
 )
 
@@ -162,7 +162,7 @@ func (s *session) admit(r *request, n, total int64, wait bool) error {
 // reserve makes sure that the session may hold n bytes, until release.
 func (s *session) reserve(n int64) error {
 	if more := n - uncounted - s.reserved; more > 0 {
-		if !s.transfers.TryShare(fair.Client{Credential: s.user}, more) {
+		if !s.transfers.TryShare(limit.Client{Credential: s.user}, more) {
 			return errMemory
 		}
 		s.reserved += more
@@ -173,7 +173,7 @@ func (s *session) reserve(n int64) error {
 // release gives back the memory of reserve.
 func (s *session) release() {
 	if s.reserved > 0 {
-		s.transfers.Release(fair.Client{Credential: s.user}, s.reserved)
+		s.transfers.Release(limit.Client{Credential: s.user}, s.reserved)
 		s.reserved = 0
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"granary/core/mail/imap"
-	"granary/core/outbound"
+	"granary/core/rt/outbound"
 	"granary/sim/world"
 )
 

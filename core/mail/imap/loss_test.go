@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"granary/core/mail/imap"
-	"granary/core/outbound"
+	"granary/core/rt/outbound"
 )
 
 // outage is an endpoint that can be out of reach.

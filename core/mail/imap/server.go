@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/netip"
 
-	"granary/core/fair"
+	"granary/core/lib/limit"
 	"granary/core/mail"
 	"granary/core/rt"
 )
@@ -54,7 +54,7 @@ type Server struct {
 	messageMax int64
 	// transfers is the memory for large literals in both directions. Clients decide how long it is held, so
 	// each user has a share, and nobody waits for it.
-	transfers *fair.Semaphore
+	transfers *limit.Semaphore
 	// searches is the memory for the messages that SEARCH reads.
 	searches *rt.Semaphore
 	buffers  rt.Pool // of output
@@ -80,7 +80,7 @@ func New(env rt.Env, store *mail.Store, o Options) *Server {
 	memory := max(memoryMin, 4*store.MessageMax())
 	return &Server{
 		env: env, options: o, messageMax: store.MessageMax(),
-		transfers: fair.NewSemaphore(env, memory), searches: rt.NewSemaphore(env, memory),
+		transfers: limit.NewSemaphore(env, memory), searches: rt.NewSemaphore(env, memory),
 		buffers: env.NewPool(), lock: env.NewLock(), users: map[string]*presence{},
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/goldentest"
+	"granary/core/lib/golden"
 	"granary/sim/world"
 )
 
@@ -38,9 +38,9 @@ func TestStories(t *testing.T) {
 			s := &story{cluster: newCluster(t), named: map[string]*client{}, values: map[string][]string{}}
 			var told string
 			s.do(t, func(ctx context.Context) {
-				told = goldentest.Replay(t, path, func(words []string) string { return s.step(ctx, words) })
+				told = golden.Replay(t, path, func(words []string) string { return s.step(ctx, words) })
 			})
-			goldentest.Check(t, path, told)
+			golden.Check(t, path, told)
 		})
 	}
 }

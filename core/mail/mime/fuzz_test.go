@@ -10,7 +10,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"granary/core/codec"
+	"granary/core/lib/codec"
 )
 
 // Anybody can send mail. Whatever it is, its parts nest and can be stored, and its descriptions are valid

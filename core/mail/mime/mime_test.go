@@ -13,8 +13,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"granary/core/codec"
-	"granary/core/goldentest"
+	"granary/core/lib/codec"
+	"granary/core/lib/golden"
 )
 
 // describe returns all that the package says of a message.
@@ -44,7 +44,7 @@ func describe(message []byte) string {
 
 func TestSamples(t *testing.T) {
 	for _, path := range samples(t) {
-		goldentest.Check(t, strings.TrimSuffix(path, ".eml")+".txt", describe(read(t, path)))
+		golden.Check(t, strings.TrimSuffix(path, ".eml")+".txt", describe(read(t, path)))
 	}
 }
 

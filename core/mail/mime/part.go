@@ -3,7 +3,7 @@ package mime
 import (
 	"fmt"
 
-	"granary/core/codec"
+	"granary/core/lib/codec"
 )
 
 // Part is a message, or one of its MIME parts. The codec can store it.

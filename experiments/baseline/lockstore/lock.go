@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/rpc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/experiments/baseline/replica"
 	"granary/experiments/baseline/site"

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"granary/core/codec"
+	"granary/core/lib/codec"
 	"granary/core/rt"
 	"granary/experiments/baseline/site"
 )

@@ -10,8 +10,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"granary/core/codec"
-	"granary/core/rpc"
+	"granary/core/lib/codec"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/experiments/baseline/site"
 )

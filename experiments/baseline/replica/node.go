@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/quorum"
-	"granary/core/rpc"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/experiments/baseline/site"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"granary/core/quorum"
-	"granary/core/rpc"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/sim/sched"
 )

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/hlc"
-	"granary/core/quorum"
-	"granary/core/rpc"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/hlc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/netsim"
 	"granary/sim/net"

@@ -31,7 +31,7 @@ func find(mutants []string) (tests, packages []string, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	stories, err := filepath.Glob("core/*/testdata/stories/*.txt") // TestStories of the package runs them
+	stories, err := filepath.Glob("core/*/*/testdata/stories/*.txt") // run by each package's TestStories
 	for _, path := range stories {
 		text, failed := os.ReadFile(path)
 		err = errors.Join(err, failed)

@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"granary/core/api/k2v/client"
-	"granary/core/auth"
-	"granary/core/crdt"
-	"granary/core/k2v"
+	"granary/core/lib/crdt"
 	"granary/core/rt"
+	"granary/core/s3/auth"
+	"granary/core/store/k2v"
 	"granary/sim/check"
 	"granary/sim/sched"
 	"granary/sim/workload/wire"

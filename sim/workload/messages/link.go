@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"time"
 
-	"granary/core/outbound"
 	"granary/core/rt"
+	"granary/core/rt/outbound"
 )
 
 // link is the way from a mail server to its node. Faults of the cluster seldom fall between two steps of a

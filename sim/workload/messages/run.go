@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/bucket"
 	"granary/core/mail"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 	"granary/sim/check"
 	"granary/sim/world"
 )

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"granary/core/api/k2v"
-	"granary/core/auth"
+	"granary/core/s3/auth"
 )
 
 // Doer carries requests: an *http.Client, or what stands for one.

@@ -18,8 +18,8 @@ import (
 
 	"granary/core/api/k2v"
 	"granary/core/api/k2v/client"
-	"granary/core/bucket"
-	"granary/core/cors"
+	"granary/core/s3/cors"
+	"granary/core/store/bucket"
 
 	_ "embed"
 )

@@ -1,0 +1,46 @@
+package membership
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"granary/core/lib/codec"
+	"granary/core/rt"
+)
+
+// CheckRecord checks a record of this package in a store at rest. known is false if another package wrote it.
+func CheckRecord(key, value []byte) (known bool, err error) {
+	if bytes.Equal(key, keyDocument) {
+		doc, err := codec.Load[document](value, kindDocument)
+		if err == nil && doc.Layout != nil {
+			err = doc.Layouts.Validate()
+		}
+		return true, err
+	}
+	if bytes.Equal(key, keyRequests) {
+		_, err := codec.Load[[]consentRequest](value, kindRequests)
+		return true, err
+	}
+	if bytes.Equal(key, keyCompliance) {
+		if len(value) != 16 {
+			err = fmt.Errorf("compliance clock of %d bytes", len(value))
+		}
+		return true, err
+	}
+	if peer, ok := bytes.CutPrefix(key, keyLastHeard); ok {
+		m, err := codec.Load[lastHeard](value, kindLastHeard)
+		if err == nil && (len(peer) != len(rt.NodeID{}) || m.Boot == 0) {
+			err = errors.New("a last-heard record without a node, or of a store that was never started")
+		}
+		return true, err
+	}
+	peer, ok := bytes.CutPrefix(key, keyTokens)
+	if !ok {
+		return false, nil
+	}
+	if len(peer) != len(rt.NodeID{}) || len(value) < 8 || len(value) > 8+storeIDMax {
+		return true, fmt.Errorf("token key of %d bytes, expiry and store of %d bytes", len(peer), len(value))
+	}
+	return true, nil
+}

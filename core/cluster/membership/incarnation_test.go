@@ -1,0 +1,152 @@
+package membership
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"granary/core/cluster/migration"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/memkv"
+)
+
+// rollbackModel is a store that is updated, restarted, and rolled back to backups of itself.
+type rollbackModel struct {
+	image
+	nonce, nonces uint64 // of this start, and how many there were
+}
+
+// image is the durable part of a store.
+type image struct {
+	boot, seq, base uint64
+	trusted         bool
+	updates         []int // by number
+}
+
+func (l *rollbackModel) start() {
+	if l.trusted {
+		l.base = l.seq
+	}
+	l.boot++
+	l.nonces++
+	l.nonce, l.trusted = l.nonces, false
+}
+
+func (l *rollbackModel) is() Incarnation {
+	return Incarnation{Store: []byte("store"), Boot: l.boot, Nonce: l.nonce, Seq: l.seq}
+}
+
+// TestRollbackIsDetected: whatever the history of a store, a witness contradicts it if it has heard of
+// updates that are gone. This happens before the store is trusted. A store that was never rolled back is not
+// contradicted.
+func TestRollbackIsDetected(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		l := &rollbackModel{image: image{trusted: true}}
+		l.start()
+		var m lastHeard
+		var heard, backups = []int(nil), []image(nil) // heard: updates that the witness knows
+		// number of updates; whether the store was rolled back
+		made, rolledBack := 0, false
+		for range rapid.IntRange(1, 20).Draw(t, "steps") {
+			steps := []string{"update", "compare", "ping", "backup", "restart", "roll back"}
+			switch rapid.SampledFrom(steps).Draw(t, "step") {
+			case "update":
+				made++
+				l.seq, l.updates = l.seq+1, append(slices.Clone(l.updates), made)
+			case "compare":
+				why := m.contradicts(l.is(), l.base)
+				lost := slices.ContainsFunc(heard, func(n int) bool { return !slices.Contains(l.updates, n) })
+				if lost && why == "" || why != "" && !rolledBack {
+					t.Fatalf("%+v of %+v, base %d: %q; updates are lost: %v", m, l.is(), l.base, why, lost)
+				}
+				if why != "" {
+					return // the store gets another id
+				}
+				l.trusted = true
+			case "ping":
+				if l.trusted {
+					m, heard = m.update(l.is()), append(heard, l.updates...)
+				}
+			case "backup":
+				backups = append(backups, l.image)
+			case "restart":
+				l.start()
+			case "roll back":
+				if len(backups) > 0 {
+					at := rapid.IntRange(0, len(backups)-1).Draw(t, "backup")
+					l.image, backups = backups[at], backups[:at+1] // later backups belong to another history
+					rolledBack = true
+					l.start()
+				}
+			}
+		}
+	})
+}
+
+// TestNoFalseRollback: a store that was never rolled back is not contradicted, nor is a replacement store.
+func TestNoFalseRollback(t *testing.T) {
+	l := &rollbackModel{image: image{trusted: true}}
+	var m lastHeard
+	for boot := range 5 {
+		l.start()
+		for range 3 {
+			if why := m.contradicts(l.is(), l.base); why != "" {
+				t.Fatalf("boot %d: %s", boot, why)
+			}
+			l.trusted = true
+			l.seq++
+			m = m.update(l.is())
+		}
+	}
+	other := l.is()
+	other.Store, other.Boot, other.Seq = []byte("another"), 1, 0
+	if why := m.contradicts(other, 0); why != "" {
+		t.Errorf("another store: %s", why)
+	}
+	if m = m.update(other); m.Seq != 0 || m.Boot != 1 {
+		t.Errorf("the record of another store is %+v", m)
+	}
+}
+
+// TestStartedStoresAreUnverified: a store answers nothing between a start and its comparison with witnesses,
+// unless there are none (invariant 8).
+func TestStartedStoresAreUnverified(t *testing.T) {
+	for n, want := range map[int]bool{1: false, 3: true} {
+		w := newTestCluster(t, 7, 3)
+		w.form(n)
+		m := w.machines[0]
+		w.run(5e9)
+		store := memkv.Open(m.env, m.image.Copy(), memkv.Options{})
+		done := false
+		m.env.Go("start", func() {
+			defer func() { done = true }()
+			err := store.Update(m.env.Background(), func(kw kv.Writer) error {
+				_, err := Started(kw, m.env.Self())
+				return err
+			})
+			if err != nil {
+				t.Error(err)
+			}
+			_ = store.View(func(r kv.Reader) error {
+				g, ok := migration.ReadGuard(r)
+				if !ok || g.Unverified != want || g.Synced != 1 {
+					t.Errorf("%d nodes: guard %+v, want unverified %v", n, g, want)
+				}
+				plan := migration.Plan{Newest: 1, Anchor: 1}
+				reads := migration.AdmitRead(m.env, r, plan)
+				writes, err := migration.AdmitWrite(m.env, r, plan)
+				source := migration.AdmitSync(m.env, r, migration.Source{Fenced: 1, Synced: 1})
+				if errors.Is(reads, migration.ErrSyncing) != want || writes == want || err != nil ||
+					(source != nil) != want {
+					t.Errorf("%d nodes: answers reads %v, writes %v, is a source: %v", n, reads, writes,
+						fmt.Sprint(source))
+				}
+				return nil
+			})
+		})
+		w.within(1e10, func() bool { return done })
+	}
+}

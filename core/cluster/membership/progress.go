@@ -1,0 +1,83 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/lib/hlc"
+)
+
+// updateProgress adds to this node's progress: a new store, and the read fence against the version before the
+// newest, once no node needs that version.
+func (c *Cluster) updateProgress(ctx context.Context) {
+	self := c.env.Self()
+	doc, cache := c.snapshot()
+	if !doc.present(self) {
+		return
+	}
+	c.watchStragglers(cache)
+	s := doc.progressOf(self).WithStore(c.storeID)
+	switch step := cache.FenceableStep(self, c.reaches, c.waitsForStragglers); {
+	case step == layout.LastStep:
+		s.ReadFenced = doc.Number()
+	case step > 0:
+		c.env.Sometimes("a layout was closed in parts", true)
+		s.ReadFencing = migration.StepsDone{Version: doc.Number(), Step: step}
+	case s.Generation == 0:
+		return
+	}
+	if err := c.addProgress(ctx, s); err != nil && ctx.Err() == nil {
+		c.env.Warn("this node's migration progress could not be stored", "err", err)
+	}
+}
+
+// addProgress adds to this node's progress in the document.
+func (c *Cluster) addProgress(ctx context.Context, s migration.NodeProgress) error {
+	return c.change(ctx, func(document, hlc.Stamp) (document, error) {
+		return progressDelta(c.env.Self(), s), nil
+	})
+}
+
+// SetSynced records that this node's store holds everything that a version gives it. The version must be
+// live: an older one has no sources that the data could have come from.
+//
+// Errors: ErrChanged, those of the store.
+func (c *Cluster) SetSynced(ctx context.Context, version uint64) error {
+	self := c.env.Self()
+	return c.change(ctx, func(now document, _ hlc.Stamp) (document, error) {
+		if !now.Lives(version) {
+			return now, fmt.Errorf("in sync with version %d, and the newest is %d: %w", version, now.Number(),
+				ErrChanged)
+		}
+		s := now.progressOf(self)
+		if renewed := s.WithStore(c.storeID); renewed.Generation > 0 {
+			s = renewed
+		}
+		return progressDelta(self, s.WithSynced(version)), nil
+	})
+}
+
+// SetStepsDone records that this node's store holds everything that the newest version gives it, up to a
+// migration step.
+//
+// Errors: ErrChanged, those of the store.
+func (c *Cluster) SetStepsDone(ctx context.Context, version uint64, step int) error {
+	self := c.env.Self()
+	return c.change(ctx, func(now document, _ hlc.Stamp) (document, error) {
+		s := now.progressOf(self)
+		if now.Before == nil || now.Number() != version || s.WithStore(c.storeID).Generation > 0 {
+			return now, fmt.Errorf("in sync with parts of version %d, and the newest is %d: %w", version,
+				now.Number(), ErrChanged)
+		}
+		s.Partly = migration.StepsDone{Version: version, Step: step}
+		return progressDelta(self, s), nil
+	})
+}
+
+// SetRegistersTransferred records that all registers that this node had accepted are decided among the voters
+// of a version.
+func (c *Cluster) SetRegistersTransferred(ctx context.Context, version uint64) error {
+	return c.addProgress(ctx, migration.NodeProgress{RegistersTransferred: version})
+}

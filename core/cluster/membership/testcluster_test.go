@@ -1,0 +1,249 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/layout"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv/memkv"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/netsim"
+	simnet "granary/sim/net"
+	"granary/sim/sched"
+)
+
+// testCluster is a few machines, each of which runs only a Cluster and an endpoint.
+type testCluster struct {
+	t        *testing.T
+	s        *sched.Sched
+	net      *simnet.Net
+	machines []*machine
+	// decided has the registers, as if their voters were always reachable.
+	decided map[string][]byte
+	// stay keeps machines from doing their part in a migration.
+	stay bool
+	// commit is how long a commit of a store takes.
+	commit time.Duration
+	// rolledBack is called if a store is found to be rolled back.
+	rolledBack func(error)
+}
+
+// Decide implements Agreement.
+func (w *testCluster) Decide(_ context.Context, key string, value []byte) ([]byte, error) {
+	if w.decided[key] == nil {
+		w.decided[key] = value
+	}
+	return w.decided[key], nil
+}
+
+// Accepted implements Agreement: every machine accepted what was decided.
+func (w *testCluster) Accepted(prefix string, f func(string, []byte) bool) error {
+	for _, key := range slices.Sorted(maps.Keys(w.decided)) {
+		if strings.HasPrefix(key, prefix) && !f(key, w.decided[key]) {
+			break
+		}
+	}
+	return nil
+}
+
+// follow does a machine's part in migrations at once, as if it had no data to move.
+func (w *testCluster) follow(ctx context.Context, m *machine, wake rt.Waiter) error {
+	for {
+		g, far := m.c.PendingMigration()
+		var err error
+		switch {
+		case !far || w.stay:
+			err = wake.Park(ctx)
+		case g.TransferRegisters:
+			err = m.c.SetRegistersTransferred(ctx, g.Newest)
+		default:
+			err = m.c.SetSynced(ctx, g.Version)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+type machine struct {
+	name  string
+	zone  string
+	id    rpc.Identity
+	image *memkv.Image
+	label string // in Member.Name
+	store []byte // id
+	env   *sched.Env
+	ep    *rpc.Endpoint
+	c     *Cluster
+}
+
+// newTestCluster starts n machines that belong to no cluster, each in its own zone, 20 ms apart.
+func newTestCluster(t *testing.T, seed uint64, n int, mutants ...string) *testCluster {
+	t.Helper()
+	topology := netsim.Regular("town", n, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
+	model, err := netsim.NewModel(topology)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &testCluster{t: t, decided: map[string][]byte{}, rolledBack: func(error) {},
+		s: sched.New(sched.Options{Seed: seed, Shuffle: seed%2 == 1,
+			YieldPerMille: int(seed%3) * 50, ClockStartMax: time.Hour, Mutants: mutants})}
+	t.Cleanup(w.s.Stop)
+	if w.net, err = simnet.New(w.s, model, simnet.DefaultOptions()); err != nil {
+		t.Fatal(err)
+	}
+	for i, node := range topology.Nodes {
+		m := &machine{name: node.Name, zone: node.Zone, image: memkv.NewImage(), label: "host-" + node.Name,
+			store: []byte("store of " + node.Name)}
+		m.id.Seed[0] = byte(i + 1)
+		w.machines = append(w.machines, m)
+		w.boot(m)
+	}
+	return w
+}
+
+func (w *testCluster) boot(m *machine) {
+	w.t.Helper()
+	m.env = w.s.NewEnv(simnet.PeerOf(m.id), m.name)
+	tr, err := w.net.NewTransport(m.env, m.name, m.id)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	env, booted := m.env, false
+	env.Go("boot", func() {
+		clock := hlc.New(env, 0, func(context.Context, hlc.Stamp) error { return nil })
+		store := memkv.Open(env, m.image,
+			memkv.Options{Latency: func(int, int64) time.Duration { return w.commit }})
+		c, err := Open(Config{Env: env, Store: store, Clock: clock,
+			Group: rt.NewGroup(env, env.Background()), Identity: m.id, StoreID: m.store,
+			Self:        Member{Addr: tr.Addr(), Name: m.label},
+			Incarnation: func() Incarnation { return Incarnation{Store: m.store, Boot: 1, Nonce: 1, Seq: 5} },
+			RolledBack:  func(why error) { w.rolledBack(why) }})
+		if err != nil {
+			w.s.Fail(err)
+			return
+		}
+		cfg := rpc.DefaultConfig()
+		cfg.Clock = heard{clock}
+		m.c, m.ep = c, rpc.New(env, tr, cfg)
+		m.ep.SetHooks(c.Hooks())
+		tr.Admit(c.Admits)
+		wake := env.NewWaiter()
+		c.OnChange(wake.Unpark)
+		c.Start(m.ep, w)
+		m.ep.Start()
+		env.Go("follow", func() { _ = w.follow(env.Background(), m, wake) })
+		booted = true
+	})
+	if err := w.s.RunUntil(time.Second, func() bool { return booted }); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+type heard struct{ *hlc.Clock }
+
+func (h heard) Merge(s hlc.Stamp) { h.Hear(s) }
+
+// on runs f as a task of m and waits for it.
+func (w *testCluster) on(m *machine, f func(ctx context.Context, c *Cluster) error) error {
+	w.t.Helper()
+	return w.all([]*machine{m}, f)[0]
+}
+
+// all runs f on several machines at once, and waits for all of them.
+func (w *testCluster) all(ms []*machine, f func(ctx context.Context, c *Cluster) error) []error {
+	w.t.Helper()
+	errs, left := make([]error, len(ms)), len(ms)
+	for i, m := range ms {
+		m.env.Go("test", func() { errs[i] = f(m.env.Background(), m.c); left-- })
+	}
+	if err := w.s.RunUntil(10*time.Minute, func() bool { return left == 0 }); err != nil {
+		w.t.Fatal(err)
+	}
+	return errs
+}
+
+// must is like on, but f must not fail.
+func (w *testCluster) must(m *machine, f func(ctx context.Context, c *Cluster) error) {
+	w.t.Helper()
+	if err := w.on(m, f); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *testCluster) run(d time.Duration) {
+	w.t.Helper()
+	if err := w.s.Run(d); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// within runs until cond holds.
+func (w *testCluster) within(limit time.Duration, cond func() bool) {
+	w.t.Helper()
+	if err := w.s.RunUntil(limit, cond); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (m *machine) role() layout.Role {
+	return layout.Role{Zone: layout.ZoneName(m.zone), Capacity: 1 << 40}
+}
+
+func (m *machine) gateway() layout.Role { return layout.Role{Zone: layout.ZoneName(m.zone)} }
+
+func (w *testCluster) found(replicas, zones int) {
+	w.t.Helper()
+	params := layout.DefaultParams()
+	params.Replicas, params.MinZones = replicas, zones
+	m := w.machines[0]
+	w.must(m, func(ctx context.Context, c *Cluster) error { return c.Found(ctx, params, m.role()) })
+}
+
+func (w *testCluster) token(m *machine) (token Token) {
+	w.t.Helper()
+	w.must(m, func(ctx context.Context, c *Cluster) (err error) {
+		token, err = c.NewToken(ctx)
+		return err
+	})
+	return token
+}
+
+// join adds machine m with a fresh token of machine 0.
+func (w *testCluster) join(m *machine, role layout.Role) {
+	w.t.Helper()
+	token := w.token(w.machines[0])
+	w.must(m, func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, role) })
+}
+
+// form makes a cluster of n machines with n replicas, and waits for the layout.
+func (w *testCluster) form(n int) {
+	w.t.Helper()
+	w.found(n, 0)
+	for _, m := range w.machines[1:n] {
+		w.join(m, m.role())
+	}
+	w.within(time.Minute, func() bool { return w.agree(n) && w.machines[0].c.LayoutNumber() > 0 })
+}
+
+// agree reports whether the first n machines have the same document, and no migration is going on.
+func (w *testCluster) agree(n int) bool {
+	if doc := w.machines[0].c.doc; doc.Stable < doc.Number() && !w.stay {
+		return false
+	}
+	for _, m := range w.machines[:n] {
+		if m.c.cache.digest != w.machines[0].c.cache.digest {
+			return false
+		}
+	}
+	return true
+}
+
+func (m *machine) String() string { return fmt.Sprintf("machine %s", m.name) }

@@ -1,0 +1,79 @@
+package membership
+
+import (
+	"crypto/ed25519"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+)
+
+// TokenTTL is how long a join token is valid.
+const TokenTTL = time.Hour
+
+// tokensMax bounds the outstanding tokens of one node.
+const tokensMax = 100
+
+const tokenPrefix = "granary-join-"
+
+// Token lets one new node join. It has the address to connect to, the key to expect there, and the seed of
+// the key to connect with. The node that issued it keeps only the public key of that seed.
+type Token struct {
+	Addr   string    `cbor:"1,keyasint"`
+	Node   rt.NodeID `cbor:"2,keyasint"`
+	Secret []byte    `cbor:"3,keyasint"` // Ed25519 seed
+}
+
+// Kinds of errors, for errors.Is.
+var (
+	ErrBadToken     = errors.New("malformed join token")
+	ErrManyTokens   = errors.New("too many join tokens are outstanding")
+	ErrTokenRefused = rpc.RegisterError("cluster.token_refused",
+		errors.New("join token refused: it was used already, or has expired"))
+)
+
+// String returns the token as one word, for a command line.
+func (t Token) String() string {
+	raw, err := codec.Marshal(t)
+	if err != nil {
+		rt.Break("join token for %q: %v", t.Addr, err)
+	}
+	return tokenPrefix + base64.RawURLEncoding.EncodeToString(raw)
+}
+
+// ParseToken parses the result of String.
+func ParseToken(s string) (Token, error) {
+	var t Token
+	body, ok := strings.CutPrefix(strings.TrimSpace(s), tokenPrefix)
+	raw, err := base64.RawURLEncoding.DecodeString(body)
+	if !ok || err != nil {
+		return t, fmt.Errorf("%w: want %s followed by base64; copy the whole word", ErrBadToken, tokenPrefix)
+	}
+	if err := codec.Unmarshal(raw, &t); err != nil {
+		return t, fmt.Errorf("%w: %w", ErrBadToken, err)
+	}
+	return t, t.check()
+}
+
+// check reports whether the token is complete.
+func (t Token) check() error {
+	if len(t.Secret) != ed25519.SeedSize || t.Addr == "" || len(t.Addr) > AddrMax || t.Node.IsZero() {
+		return fmt.Errorf("%w: incomplete; copy the whole word", ErrBadToken)
+	}
+	return nil
+}
+
+// GoString returns the token without its secret, for logs. Only String includes the secret.
+func (t Token) GoString() string {
+	return fmt.Sprintf("cluster.Token{Addr: %q, Node: %s}", t.Addr, t.Node.Short())
+}
+
+// keyOf returns the public key of a seed, as a node id.
+func keyOf(seed []byte) rt.NodeID {
+	return rt.NodeID(ed25519.NewKeyFromSeed(seed).Public().(ed25519.PublicKey))
+}

@@ -1,0 +1,90 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/rt"
+	"granary/sim/sched"
+)
+
+var set3 = layout.Set{Version: 1, Nodes: three, Write: 2, Read: 2}
+
+// gathered runs a round over three nodes, of which first are asked at once, and adds each reply as vote to
+// tally. It returns the time that took, and how many nodes were asked.
+func gathered(env *sched.Env, e *Engine, ctx context.Context, first int, hedgeDelay time.Duration, vote Vote,
+	delays map[rt.NodeID]int, tally *Tally) (took time.Duration, asked int, err error) {
+	reply := after(env, delays)
+	r := Start(e, three, first, time.Hour, func(ctx context.Context, id rt.NodeID) (int, error) {
+		asked++
+		if delays[id] < 0 {
+			return 0, errors.New("broken")
+		}
+		return reply(ctx, id)
+	})
+	defer r.Close()
+	began := env.Now()
+	for reply := range r.Gather(ctx, hedgeDelay, tally) {
+		tally.Add(reply.Node, reply.Answer(vote))
+	}
+	return env.Now() - began, asked, r.Err()
+}
+
+// Gather ends as soon as the tally is decided, and asks more nodes only when it must.
+func TestGather(t *testing.T) {
+	const ms = time.Millisecond
+	tests := []struct {
+		name       string
+		first      int
+		hedgeDelay time.Duration
+		vote       Vote
+		delays     [3]int // in ms; -1: fails at once
+		took       time.Duration
+		asked      int
+		verdict    Verdict
+		err        error
+	}{
+		{"two of three", 0, 0, Newest, [3]int{10, 20, 900}, 20 * ms, 3, Acked, nil},
+		{"one fails", 0, 0, Newest, [3]int{-1, 20, 30}, 30 * ms, 3, Acked, nil},
+		{"two fail", 0, 0, Newest, [3]int{-1, -1, 900}, 0, 3, Exhausted, nil},
+		{"a hedge", 2, 50 * ms, Newest, [3]int{10, 900, 10}, 70 * ms, 3, Acked, nil},
+		{"no hedge", 2, 50 * ms, Newest, [3]int{10, 40, 10}, 40 * ms, 2, Acked, nil},
+		{"the next after a failure", 2, 0, Newest, [3]int{-1, 40, 10}, 50 * ms, 3, Acked, nil},
+		{"superseded, silence", 0, 50 * ms, Superseded, [3]int{10, 900, 900}, 60 * ms, 3, RetryNewer, nil},
+		{"a deadline", 0, 0, Newest, [3]int{10, 2000, 2000}, 1000 * ms, 3, Waiting, context.DeadlineExceeded},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			inSim(t, 0, func(env *sched.Env, e *Engine) {
+				ctx, cancel := env.WithTimeout(env.Background(), time.Second)
+				defer cancel()
+				tally := NewTally(migration.View{Live: []layout.Set{set3}}, true)
+				delays := map[rt.NodeID]int{}
+				for i, d := range tt.delays {
+					delays[node(i)] = d
+				}
+				took, asked, err := gathered(env, e, ctx, tt.first, tt.hedgeDelay, tt.vote, delays, tally)
+				if v := tally.Verdict(tt.hedgeDelay > 0); took != tt.took || asked != tt.asked ||
+					v != tt.verdict || !errors.Is(err, tt.err) {
+					t.Errorf("after %v, %d asked: %v, %v; want %+v", took, asked, v, err, tt)
+				}
+			})
+		})
+	}
+}
+
+// An exact tally is exhausted only when all have answered.
+func TestExact(t *testing.T) {
+	inSim(t, 0, func(env *sched.Env, e *Engine) {
+		tally := NewTally(migration.View{Live: []layout.Set{set3}}, true).Exact()
+		delays := map[rt.NodeID]int{node(0): -1, node(1): -1, node(2): 300}
+		took, _, _ := gathered(env, e, env.Background(), 0, 0, Newest, delays, tally)
+		if took != 300*time.Millisecond || tally.Verdict(false) != Exhausted || tally.Got() != 1 {
+			t.Errorf("verdict %v after %v with %d stored", tally.Verdict(false), took, tally.Got())
+		}
+	})
+}

@@ -1,0 +1,44 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"granary/core/cluster/migration"
+	"granary/core/rt"
+)
+
+type layoutSource func(rt.NodeID) error
+
+func (f layoutSource) Learn(_ context.Context, node rt.NodeID) error { return f(node) }
+
+// TestLearn: a refused request is sent again whenever its plan has changed, however that came about.
+func TestLearn(t *testing.T) {
+	old, lost := migration.ErrOldLayout, errors.New("connection lost")
+	for name, c := range map[string]struct {
+		answers []error // of the replicas
+		fetch   error   // what each fetch returns
+		enough  int     // fetches after which the plan is another
+		fetched int
+		again   bool
+	}{
+		"the first tells":           {[]error{lost, old, old}, nil, 1, 1, true},
+		"only the second tells":     {[]error{old, old}, nil, 2, 2, true},
+		"gossip was faster":         {[]error{old, old}, nil, 0, 0, true},
+		"the fetch fails, too late": {[]error{old}, lost, 1, 1, true},
+		"none tells":                {[]error{old, old}, nil, 3, 2, false},
+		"none refused":              {[]error{lost, lost}, nil, 0, 0, false},
+	} {
+		var fails []Failure
+		for i, err := range c.answers {
+			fails = append(fails, Failure{rt.NodeID{byte(i)}, err})
+		}
+		fetched := 0
+		source := layoutSource(func(rt.NodeID) error { fetched++; return c.fetch })
+		again := Learn(t.Context(), source, fails, func() bool { return fetched >= c.enough })
+		if again != c.again || fetched != c.fetched {
+			t.Errorf("%s: %v after %d fetches, want %v after %d", name, again, fetched, c.again, c.fetched)
+		}
+	}
+}

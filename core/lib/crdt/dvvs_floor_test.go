@@ -1,0 +1,158 @@
+package crdt_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"granary/core/lib/crdt"
+)
+
+// forgetful has replicas of an item that forget its deletion, as storage nodes do. Each has a twin with the
+// same history that forgets nothing.
+type forgetful struct {
+	items, twins [3]crdt.DVVS // zero: not there
+	clocks       [3]uint64
+	floors       [3]uint64
+	level        uint64   // up to which all held the same once: a floor may rise so far
+	past         []moment // whatever was ever sent may come again
+	fresh        []crdt.DVVSValue
+	writes       byte
+}
+
+// moment is a state that a client or a replica has seen.
+type moment struct{ item, twin crdt.DVVS }
+
+func (h *forgetful) note(n int) { h.past = append(h.past, moment{h.items[n], h.twins[n]}) }
+
+// write writes with the context of an earlier read.
+func (h *forgetful) write(n int, read moment, v crdt.DVVSValue) {
+	if h.items[n].Has(v.ID) || h.twins[n].Has(v.ID) {
+		return
+	}
+	node := uint64(n + 1)
+	clock := max(h.clocks[n], read.twin.Context().At(node)) // both get one time
+	h.items[n], h.clocks[n] = h.items[n].Write(node, clock, read.item.Context(), v)
+	h.items[n] = h.items[n].Raise(h.floors[n])
+	h.twins[n], _ = h.twins[n].Write(node, clock, read.twin.Context(), v)
+	h.note(n)
+}
+
+// merge merges a state of any age.
+func (h *forgetful) merge(n int, m moment) {
+	h.twins[n] = h.twins[n].Join(m.twin)
+	in := m.item
+	if len(h.items[n].Entries) == 0 { // what is no newer than the floor is gone
+		if in = in.Above(h.floors[n]); len(in.Values()) == 0 {
+			return
+		}
+		in = in.Raise(h.floors[n])
+	}
+	h.items[n] = h.items[n].Join(in)
+	h.note(n)
+}
+
+// epoch raises the floors to t: first no replica accepts older writes, then all have the same state.
+func (h *forgetful) epoch(t uint64) {
+	var all, twin crdt.DVVS
+	for n := range h.items {
+		h.clocks[n] = max(h.clocks[n], t)
+		all, twin = all.Join(h.items[n]), twin.Join(h.twins[n])
+	}
+	for n := range h.items {
+		h.twins[n] = twin
+		if len(all.Entries) > 0 {
+			h.items[n] = all
+		}
+	}
+	h.level, h.fresh = max(h.level, t), nil
+}
+
+// forget drops a deletion that is old enough.
+func (h *forgetful) forget(n int) bool {
+	newest := uint64(0)
+	for _, d := range h.items[n].Context() {
+		newest = max(newest, d.Time)
+	}
+	for _, v := range h.items[n].Dots {
+		if !v.Deleted {
+			return false
+		}
+	}
+	if newest == 0 || newest > h.floors[n] {
+		return false
+	}
+	h.items[n] = crdt.DVVS{}
+	return true
+}
+
+func live(d crdt.DVVS) (all []string) {
+	for _, v := range d.Values() {
+		if !v.Deleted {
+			all = append(all, string(v.Bytes))
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// TestForgottenDeletions: replicas forget deletions below floors, and old copies and contexts come again. The
+// live values are still those of replicas that forget nothing.
+func TestForgottenDeletions(t *testing.T) {
+	forgotten := 0
+	rapid.Check(t, func(t *rapid.T) {
+		h := &forgetful{past: []moment{{}}}
+		for range rapid.IntRange(0, 60).Draw(t, "steps") {
+			n := rapid.IntRange(0, 2).Draw(t, "node")
+			switch rapid.IntRange(0, 8).Draw(t, "step") {
+			case 0, 1:
+				h.writes++
+				v := crdt.DVVSValue{ID: crdt.WriteID{h.writes}, Bytes: fmt.Append(nil, h.writes)}
+				if v.Deleted = rapid.IntRange(0, 2).Draw(t, "deleted") > 0; v.Deleted {
+					v.Bytes = nil
+				}
+				h.fresh = append(h.fresh, v)
+				read := moment{h.items[n], h.twins[n]}
+				if rapid.IntRange(0, 3).Draw(t, "old token") == 0 {
+					read = rapid.SampledFrom(h.past).Draw(t, "token")
+				}
+				h.write(n, read, v)
+			case 2:
+				if len(h.fresh) > 0 {
+					h.write(n, moment{}, rapid.SampledFrom(h.fresh).Draw(t, "again"))
+				}
+			case 3:
+				now := slices.Max(h.clocks[:])
+				h.epoch(now - min(now, rapid.Uint64Max(3).Draw(t, "keep")))
+			case 4:
+				h.floors[n] = h.level // the others' may follow, or not
+			case 5, 6:
+				for n := range h.items { // what one still has tells the others
+					if rapid.IntRange(0, 4).Draw(t, "forgets") > 0 && h.forget(n) {
+						forgotten++
+					}
+				}
+			default:
+				h.merge(n, rapid.SampledFrom(h.past).Draw(t, "copy"))
+			}
+		}
+		for range 2 {
+			for n := range h.items {
+				for from := range h.items {
+					h.merge(n, moment{h.items[from], h.twins[from]})
+				}
+			}
+		}
+		for n := range h.items {
+			if got, want := live(h.items[n]), live(h.twins[n]); !slices.Equal(got, want) {
+				t.Fatalf("replica %d shows %q, without floors it would %q\n%+v\n%+v", n, got, want,
+					h.items[n], h.twins[n])
+			}
+		}
+	})
+	if forgotten == 0 {
+		t.Error("nothing was ever forgotten")
+	}
+}

@@ -1,0 +1,221 @@
+package limit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/rt"
+	"granary/sim/sched"
+)
+
+// inSim runs f as the only node of a simulation.
+func inSim(t *testing.T, f func(ctx context.Context, env *sched.Env)) {
+	t.Helper()
+	s := sched.New(sched.Options{Seed: 1, Shuffle: true, YieldPerMille: 50})
+	defer s.Stop()
+	env, done := s.NewEnv(rt.NodeID{1}, "node"), false
+	env.Go("test", func() { f(env.Background(), env); done = true })
+	if err := s.RunUntil(time.Hour, func() bool { return done }); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestArrived(t *testing.T) {
+	for remote, want := range map[string]string{
+		"192.0.2.1:80": "192.0.2.1/32", "[::ffff:192.0.2.1]:80": "192.0.2.1/32",
+		"[2001:db8:1:2:3::4]:80": "2001:db8:1:2::/64", "[fe80::1%eth0]:80": "fe80::/64", "": "", "@": "",
+	} {
+		if got := Of(Arrived(&http.Request{RemoteAddr: remote})).Address; got != want {
+			t.Errorf("%q is %q, want %q", remote, got, want)
+		}
+	}
+}
+
+// TestSlowHolders: a thousand requests of one client, each of which holds its unit for long, take all units
+// while they are alone. Whoever comes later waits for one release, not for a thousand. Neither another key
+// at the same address nor the same key at another address helps the first client.
+func TestSlowHolders(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		const units, hold = 8, time.Minute
+		s, g := NewSemaphore(env, units), rt.NewGroup(env, ctx)
+		slow := func(c Client) {
+			g.Go("slow", func(ctx context.Context) error {
+				if err := s.Acquire(ctx, c); err != nil {
+					return err
+				}
+				defer s.Release(c, 1)
+				return env.Sleep(ctx, hold)
+			})
+		}
+		for i := range 1000 {
+			slow([]Client{{"192.0.2.1", "a"}, {"192.0.2.1", fmt.Sprint("key ", i)},
+				{fmt.Sprint("192.0.3.", i%250), "a"}}[i%3])
+		}
+		if err := env.Sleep(ctx, hold/2); err != nil {
+			t.Fatal(err)
+		}
+		if n := s.InUse(); n != units {
+			t.Errorf("alone, it holds %d of %d", n, units)
+		}
+		began := env.Now()
+		for i := range 3 {
+			honest := Client{fmt.Sprint("198.51.100.", i), "honest"}
+			if err := s.Acquire(ctx, honest); err != nil {
+				t.Fatal(err)
+			}
+			s.Release(honest, 1)
+		}
+		if took := env.Now() - began; took > hold {
+			t.Errorf("three honest requests took %v", took)
+		}
+		g.Cancel()
+		g.Wait()
+		if s.InUse() != 0 || len(s.held) != 0 || len(s.waiting) != 0 {
+			t.Errorf("at rest: %d in use, %v, %d wait", s.InUse(), s.held, len(s.waiting))
+		}
+	})
+}
+
+// TestShares: clients that want all get equal shares, and leave as much for the next one.
+func TestShares(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		for clients, want := range map[int]int{1: 60, 2: 40, 3: 30, 5: 20} {
+			s, got := NewSemaphore(env, 120), make([]int, clients)
+			for range 120 {
+				for i := range got {
+					if s.TryShare(Client{Address: fmt.Sprint(i)}, 1) {
+						got[i]++
+					}
+				}
+			}
+			for _, n := range got {
+				if n != want {
+					t.Errorf("%d clients hold %v, want %d each", clients, got, want)
+					break
+				}
+			}
+		}
+	})
+}
+
+// TestLimiter compares a limiter with a count: never more than a burst and the rate since. Another name has
+// its own, and names that are forgotten lose nothing.
+func TestSparing(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		s, g, greedy := NewSemaphore(env, 8).Sparing(2), rt.NewGroup(env, ctx), Client{Address: "a"}
+		for range 20 {
+			g.Go("greedy", func(ctx context.Context) error { return s.Acquire(ctx, greedy) })
+		}
+		env.Sleep(ctx, time.Second)
+		for range 3 { // another client need not wait, and what it returns stays spare
+			if other := (Client{Address: "b"}); s.Acquire(ctx, other) == nil {
+				s.Release(other, 1)
+			}
+		}
+		if s.Release(greedy, 1); s.Held(greedy) != 6 {
+			t.Errorf("one client holds %d of 8, want 6", s.Held(greedy))
+		}
+		g.Cancel()
+		g.Wait()
+	})
+}
+
+func TestLimiter(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		const rate, every, burst = 100, 10 * time.Millisecond, 50 * time.Millisecond
+		l, rng := NewLimiter(env, rate, burst), env.Rand("test")
+		tokens, last := burst, env.Now()
+		for i := range 2 * sweepMin {
+			if err := env.Sleep(ctx, time.Duration(rng.IntN(30))*time.Millisecond/2); err != nil {
+				t.Fatal(err)
+			}
+			now := env.Now()
+			tokens, last = min(tokens+now-last, burst), now
+			wait, want := every-tokens, tokens >= every
+			if want {
+				tokens, wait = tokens-every, 0
+			}
+			if got, ok := l.Reserve("a", 1, 0); ok != want || got != wait {
+				t.Fatalf("at %v: %v after %v, want %v after %v", now, ok, got, want, wait)
+			}
+			if _, ok := l.Reserve(fmt.Sprint("other ", i), 1, 0); !ok {
+				t.Fatal("another name is limited as well")
+			}
+		}
+		if len(l.full) > sweepMin {
+			t.Errorf("%d names are kept", len(l.full))
+		}
+	})
+}
+
+// TestRates: a client above its rate of requests is told when to come again, and one whose bytes are far
+// behind, too. Bodies go at the rate of bytes.
+func TestRates(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		const perSecond = 1 << 20
+		r, c := NewRates(env, 10, perSecond), Client{Address: "192.0.2.1"}
+		refused := func() (fast *TooFast) {
+			if err := r.Admit(c.Address); err != nil && !errors.As(err, &fast) {
+				t.Fatal(err)
+			}
+			return fast
+		}
+		for range 50 {
+			if err := refused(); err != nil {
+				t.Fatalf("within the burst: %v", err)
+			}
+		}
+		if err := refused(); err == nil || err.RetryAfter() != 1 || err.What != "requests" {
+			t.Errorf("above it: %v", err)
+		}
+		began := env.Now()
+		ctx = With(ctx, c)
+		req := httptest.NewRequestWithContext(ctx, http.MethodPut, "/",
+			strings.NewReader(strings.Repeat("x", 10*perSecond)))
+		w, req := r.Paced(httptest.NewRecorder(), req, &ctx)
+		buf, n := make([]byte, perSecond), 0
+		for {
+			m, err := req.Body.Read(buf)
+			if n += m; err != nil {
+				break
+			}
+		}
+		if m, err := w.Write(make([]byte, 10*perSecond)); err != nil {
+			t.Fatal(err)
+		} else if n += m; n != 20*perSecond {
+			t.Fatalf("%d bytes", n)
+		}
+		if took := env.Now() - began; took != 15*time.Second {
+			t.Errorf("20 s of bytes after a burst of 5 s took %v", took)
+		}
+		r.bytes.Reserve(c.Address, 20*perSecond, time.Hour)
+		if err := refused(); err == nil || err.RetryAfter() != 10 || err.What != "bytes" {
+			t.Errorf("20 s behind: %v", err)
+		}
+		if err := (*Rates)(nil).Admit("a"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestPacedEnds: a transfer that waits for its turn ends with the work that it is for, not only with its
+// connection.
+func TestPacedEnds(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		r, limit := NewRates(env, 0, 1), 10*time.Second
+		ctx = With(ctx, Client{Address: "192.0.2.1"})
+		w, _ := r.Paced(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), &ctx)
+		ctx, cancel := env.WithTimeout(ctx, limit)
+		defer cancel()
+		_, err := w.Write(make([]byte, 100))
+		if !errors.Is(err, context.DeadlineExceeded) || env.Now() != limit {
+			t.Errorf("after %v: %v", env.Now(), err)
+		}
+	})
+}

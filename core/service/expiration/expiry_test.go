@@ -1,0 +1,143 @@
+package expiration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/layout"
+	"granary/core/lib/job"
+	"granary/core/lib/kv/memkv"
+	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+	"granary/sim/sched"
+)
+
+// town has two nodes and two buckets, of which each has two pages. The first node that is up walks them.
+type town struct {
+	t     *testing.T
+	s     *sched.Sched
+	down  map[rt.NodeID]bool
+	fails map[string]error // of the first page of a bucket
+	lag   time.Duration    // of a page
+	lists int              // of all buckets
+	log   []string         // what was expired: hour, node, bucket, page
+}
+
+var nodes = []rt.NodeID{{1}, {2}}
+
+func (w *town) First(layout.Prefix) (rt.NodeID, bool) {
+	i := slices.IndexFunc(nodes, func(id rt.NodeID) bool { return !w.down[id] })
+	return nodes[i], true
+}
+
+func (w *town) Fresh(context.Context) error { return nil }
+
+func (w *town) ByName(_ context.Context, name string) (bucket.Bucket, error) {
+	return bucket.Bucket{ID: bucket.BucketID{name[0] - 'a' + 1}, Name: name}, nil
+}
+
+func (w *town) All() ([]bucket.Bucket, error) {
+	w.lists++
+	return []bucket.Bucket{{ID: bucket.BucketID{2}, Name: "b"}, {ID: bucket.BucketID{1}, Name: "a"}}, nil
+}
+
+// node is the town, as a node sees its objects.
+type node struct {
+	*town
+	env *sched.Env
+}
+
+func (n node) Expire(ctx context.Context, b *bucket.Bucket, _ time.Time, from []byte) (object.Expired,
+	error) {
+	hour := int(n.s.Now() / time.Hour)
+	n.log = append(n.log, fmt.Sprintf("%d:%d%s%d", hour, n.env.Self()[0], b.Name, len(from)))
+	if err := n.env.Sleep(ctx, n.lag); err != nil {
+		return object.Expired{}, err
+	}
+	if from == nil {
+		return object.Expired{Next: []byte{1}}, n.fails[b.Name]
+	}
+	return object.Expired{}, nil
+}
+
+// start starts a node on its store.
+func (w *town) start(id rt.NodeID, image *memkv.Image) (*sched.Env, *job.Registry) {
+	env := w.s.NewEnv(id, fmt.Sprint("node", id[0]))
+	jobs := job.NewRegistry(env)
+	env.Go("start", func() {
+		New(Config{Env: env, KV: memkv.Open(env, image, memkv.Options{}), Objects: node{w, env}, Buckets: w,
+			Topology: w, Jobs: jobs}).Start(rt.NewGroup(env, env.Background()))
+	})
+	return env, jobs
+}
+
+// expect runs the world to an hour, and compares what was expired since.
+func (w *town) expect(hour int, want string) {
+	w.t.Helper()
+	if err := w.s.Run(time.Duration(hour)*time.Hour - w.s.Now()); err != nil {
+		w.t.Fatal(err)
+	}
+	if got := strings.Join(w.log, " "); got != want {
+		w.t.Errorf("until hour %d: %s, want %s", hour, got, want)
+	}
+	w.log = nil
+}
+
+// TestWorker: one node walks each bucket once a day. Another one takes over when it is down. A page that
+// fails is tried again, and holds up no other.
+func TestWorker(t *testing.T) {
+	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), down: map[rt.NodeID]bool{},
+		fails: map[string]error{}}
+	t.Cleanup(w.s.Stop)
+	images := []*memkv.Image{memkv.NewImage(), memkv.NewImage()}
+	first, _ := w.start(nodes[0], images[0])
+	_, jobs := w.start(nodes[1], images[1])
+	midnight := 24 - first.Wall().UTC().Hour() // hours until then, at most
+	w.expect(midnight-1, "1:1a0 1:1a1 1:1b0 1:1b1")
+	w.expect(midnight+2, fmt.Sprintf("%d:1a0 %[1]d:1a1 %[1]d:1b0 %[1]d:1b1", midnight))
+
+	w.down[nodes[0]] = true
+	w.fails["a"] = errors.New("a replica is away")
+	w.expect(midnight+4, fmt.Sprintf("%d:2a0 %[1]d:2a1 %[1]d:2b0 %[1]d:2b1", midnight+3))
+	if s := jobs.Find(Job).State(); !strings.Contains(s.Error, `bucket "a": a replica is away`) {
+		t.Errorf("%+v", s)
+	}
+	delete(w.fails, "a")
+	w.expect(midnight+5, fmt.Sprintf("%d:2a0 %[1]d:2a1", midnight+4))
+}
+
+// TestSlow: a walk that lasts longer than a day comes to its end. Buckets are listed only to find the next
+// one.
+func TestSlow(t *testing.T) {
+	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), lag: 9 * time.Hour}
+	t.Cleanup(w.s.Stop)
+	w.start(nodes[0], memkv.NewImage())
+	w.expect(36, "1:1a0 10:1a1 19:1b0 28:1b1")
+	if w.lists != 2 {
+		t.Errorf("listed all buckets %d times, want 2", w.lists)
+	}
+	w.expect(39, "38:1a0")
+}
+
+// TestRestart: a node that stops between two pages begins with the second one.
+func TestRestart(t *testing.T) {
+	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), down: map[rt.NodeID]bool{}}
+	t.Cleanup(w.s.Stop)
+	image := memkv.NewImage()
+	env, _ := w.start(nodes[0], image)
+	if err := w.s.RunUntil(2*time.Hour, func() bool { return len(w.log) == 1 }); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.s.Run(pause / 2); err != nil {
+		t.Fatal(err)
+	}
+	w.s.After(0, env.Kill)
+	w.start(nodes[0], image)
+	w.expect(3, "1:1a0 2:1a1 2:1b0 2:1b1")
+}

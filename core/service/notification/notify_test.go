@@ -1,0 +1,334 @@
+package notification
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/layout"
+	"granary/core/lib/hlc"
+	"granary/core/lib/job"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+	"granary/netsim"
+	simnet "granary/sim/net"
+	"granary/sim/outside"
+	"granary/sim/sched"
+)
+
+// town has two nodes and the changes of two buckets, each with a webhook. The first node that is up tells it.
+type town struct {
+	t       *testing.T
+	s       *sched.Sched
+	network *simnet.Net
+	nodes   []*sched.Env
+	workers []*Worker
+	addrs   map[rt.NodeID]string
+	down    []bool
+	feed    map[bucket.BucketID][]object.Change
+	many    int64 // more changes that wait than feed has
+	hooks   map[string]*receiver
+	marked  []object.Key // of the provisional changes that were marked as published
+}
+
+// receiver is a webhook.
+type receiver struct {
+	status int // that it answers; 0: 204
+	broken int // how many answers are lost
+	got    []string
+	last   map[string]string // sequencers by key
+}
+
+var photos, docs = bucket.BucketID{1}, bucket.BucketID{2}
+
+func newTown(t *testing.T) *town {
+	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), addrs: map[rt.NodeID]string{},
+		feed: map[bucket.BucketID][]object.Change{}, down: make([]bool, 2),
+		hooks: map[string]*receiver{"photos": {}, "docs": {}}}
+	t.Cleanup(w.s.Stop)
+	topology := netsim.Regular("flat", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{})
+	model, err := netsim.NewModel(topology)
+	if err == nil {
+		w.network, err = simnet.New(w.s, model, simnet.DefaultOptions())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, n := range topology.Nodes {
+		id := rpc.Identity{}
+		copy(id.Seed[:], n.Name)
+		w.nodes, w.workers = append(w.nodes, w.s.NewEnv(simnet.PeerOf(id), n.Name)), append(w.workers, nil)
+		w.start(i, n.Name, id)
+	}
+	w.run(time.Second)
+	return w
+}
+
+func (w *town) start(i int, name string, id rpc.Identity) {
+	env := w.nodes[i]
+	tr, err := w.network.NewTransport(env, name, id)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.addrs[env.Self()] = tr.Addr()
+	tr.Admit(func(rt.NodeID) bool { return true })
+	env.Go("boot", func() {
+		cfg := rpc.DefaultConfig()
+		cfg.Clock = hlc.New(env, 0, func(context.Context, hlc.Stamp) error { return nil })
+		ep := rpc.New(env, tr, cfg)
+		ep.SetHooks(rpc.Hooks{Route: func(p rt.NodeID) (rpc.Route, bool) {
+			return rpc.Route{Addr: w.addrs[p]}, true
+		}})
+		servers := outside.Servers{"photos": w.hooks["photos"], "docs": w.hooks["docs"]}
+		w.workers[i] = New(Config{Env: env, Objects: w, Buckets: w, Topology: w, Endpoint: ep,
+			Outbound: servers.Client(env), Jobs: job.NewRegistry(env), Region: "north"})
+		ep.Start()
+		w.workers[i].Start(rt.NewGroup(env, env.Background()))
+	})
+}
+
+func (w *town) run(d time.Duration) {
+	w.t.Helper()
+	if err := w.s.Run(d); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *town) First(layout.Prefix) (rt.NodeID, bool) {
+	i := slices.Index(w.down, false)
+	return w.nodes[i].Self(), true
+}
+
+func (w *town) ByName(_ context.Context, name string) (bucket.Bucket, error) {
+	all, err := w.All()
+	return all[slices.IndexFunc(all, func(b bucket.Bucket) bool { return b.Name == name })], err
+}
+
+func (w *town) All() ([]bucket.Bucket, error) {
+	hook := func(name string) *bucket.Notification {
+		return &bucket.Notification{URL: "http://" + name + "/hook", Secret: "secret",
+			Events: []string{"ObjectCreated:*", "ObjectRemoved:*"}, Suffix: ".jpg"}
+	}
+	return []bucket.Bucket{{ID: docs, Name: "docs", Notification: hook("docs")}, {Name: "empty"},
+		{ID: photos, Name: "photos", Notification: hook("photos")}}, nil
+}
+
+// change appends a change to the feed of a bucket.
+func (w *town) change(b bucket.BucketID, kind object.ChangeKind, key string) {
+	n := len(w.feed[b]) + 1
+	order := binary.BigEndian.AppendUint64(make([]byte, 0, 24), uint64(n))
+	w.feed[b] = append(w.feed[b], object.Change{Key: object.Key(key), Kind: kind, At: w.nodes[1].Wall(),
+		Order: append(order, make([]byte, 16)...), Sequence: order})
+}
+
+func (w *town) Changes(_ context.Context, b bucket.BucketID, c bucket.Consumer, from []byte) (
+	page []object.Change, next []byte, err error) {
+	for _, one := range w.feed[b] {
+		if one.Kind == 0 || string(one.Order) <= string(from) {
+			continue
+		}
+		if len(page) == 3 {
+			return page, page[2].Order, nil
+		}
+		page = append(page, one)
+	}
+	return page, nil, nil
+}
+
+func (w *town) Take(_ context.Context, b bucket.BucketID, c bucket.Consumer, page []object.Change) error {
+	for _, one := range page {
+		w.feed[b][binary.BigEndian.Uint64(one.Order)-1].Kind = 0
+	}
+	return nil
+}
+
+func (w *town) MarkPublished(_ context.Context, _ bucket.BucketID, _ bucket.Consumer,
+	page []object.Change) error {
+	for _, one := range page {
+		if one.Provisional {
+			w.marked = append(w.marked, one.Key)
+		}
+	}
+	return nil
+}
+
+func (w *town) Waiting(_ context.Context, b bucket.BucketID, c bucket.Consumer) (n int64, err error) {
+	for _, one := range w.feed[b] {
+		if one.Kind != 0 {
+			n++
+		}
+	}
+	if n > 0 {
+		n += w.many
+	}
+	return n, nil
+}
+
+// ServeHTTP notes the events of a message, whose signature must be right.
+func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	if r.status != 0 {
+		w.WriteHeader(r.status)
+		return
+	}
+	body, _ := io.ReadAll(req.Body)
+	var m struct{ Records []record }
+	err := json.Unmarshal(body, &m)
+	if err != nil || req.Header.Get(SignatureHeader) != sign("secret", body) {
+		r.got = append(r.got, fmt.Sprint("bad message: ", err))
+	}
+	for _, one := range m.Records {
+		o := one.S3.Object
+		r.got = append(r.got, o.Key+" "+strings.TrimPrefix(one.Name, "Object"))
+		if r.last == nil {
+			r.last = map[string]string{}
+		}
+		r.last[o.Key] = max(r.last[o.Key], o.Sequencer)
+	}
+	if r.broken > 0 {
+		r.broken--
+		panic(http.ErrAbortHandler)
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+// expect compares what a webhook was told since.
+func (w *town) expect(name string, want ...string) {
+	w.t.Helper()
+	if got := w.hooks[name].got; !slices.Equal(got, want) {
+		w.t.Errorf("%s was told %q, want %q", name, got, want)
+	}
+	w.hooks[name].got = nil
+}
+
+// TestOrder: a webhook is told of the changes that it wants, in their order, and again if its answer is lost.
+func TestOrder(t *testing.T) {
+	w := newTown(t)
+	w.change(photos, object.Created, "a.jpg")
+	w.change(photos, object.Created, "a.txt")
+	w.change(photos, object.Amended, "a.jpg")
+	w.change(photos, object.Deleted, "a.jpg")
+	w.change(photos, object.CreatedInParts, "b c/ü.jpg")
+	w.hooks["photos"].broken = 1
+	w.run(10 * time.Second)
+	w.expect("photos", "a.jpg Created:Put", "a.jpg Created:Put", "a.jpg Removed:Delete",
+		"b+c/%C3%BC.jpg Created:CompleteMultipartUpload")
+	if n, _ := w.Waiting(t.Context(), photos, bucket.Notifier); n != 0 {
+		t.Errorf("%d changes wait", n)
+	}
+}
+
+// TestLate: a change that appears before others that were told is told, too.
+func TestLate(t *testing.T) {
+	w := newTown(t)
+	w.change(photos, object.Created, "a.jpg")
+	w.change(photos, object.Created, "b.jpg")
+	w.feed[photos][0].Kind = 0
+	w.run(2 * look)
+	w.feed[photos][0].Kind = object.Created
+	w.run(2 * rewindEvery)
+	w.expect("photos", "b.jpg Created:Put", "a.jpg Created:Put")
+}
+
+// TestRetriedWriteIsHeldBack: the first attempt of a write is not published if its retry follows within
+// settleTime, wherever the attempt falls between two polls. The retry is marked as published, and sent.
+func TestRetriedWriteIsHeldBack(t *testing.T) {
+	w := newTown(t)
+	w.run(findEvery)
+	for range 4 {
+		w.change(photos, object.Created, "first.jpg")
+		first := len(w.feed[photos]) - 1
+		w.feed[photos][first].Provisional = true
+		w.run(settleTime - time.Millisecond)
+		w.change(photos, object.Created, "retry.jpg")
+		w.feed[photos][first].Kind, w.feed[photos][first+1].Provisional = 0, true
+		w.run(4*look + look/4)
+		w.expect("photos", "retry.jpg Created:Put")
+	}
+	if want := slices.Repeat([]object.Key{"retry.jpg"}, 4); !slices.Equal(w.marked, want) {
+		t.Errorf("marked as published: %q, want %q", w.marked, want)
+	}
+}
+
+// TestCrash: a node stops after the webhook has taken a message, and before it says so. The next node tells
+// the webhook again.
+func TestCrash(t *testing.T) {
+	w := newTown(t)
+	for _, key := range []string{"a.jpg", "b.jpg", "c.jpg", "d.jpg"} {
+		w.change(photos, object.Created, key)
+	}
+	got := func() bool { return len(w.hooks["photos"].got) == 3 }
+	if err := w.s.RunUntil(time.Minute, got); err != nil {
+		t.Fatal(err)
+	}
+	w.s.After(0, func() {
+		w.down[0] = true
+		w.nodes[0].Kill()
+	})
+	w.run(time.Minute)
+	w.expect("photos", "a.jpg Created:Put", "b.jpg Created:Put", "c.jpg Created:Put", "a.jpg Created:Put",
+		"b.jpg Created:Put", "c.jpg Created:Put", "d.jpg Created:Put")
+}
+
+// TestAway: a webhook that fails holds up no other one. It is then told of all that waits, but of nothing
+// older than a week. Any node knows how it goes.
+func TestAway(t *testing.T) {
+	w := newTown(t)
+	state := func() (s State) {
+		t.Helper()
+		done := false
+		w.nodes[1].Go("ask", func() {
+			var err error
+			if s, err = w.workers[1].State(w.nodes[1].Background(), photos); err != nil {
+				t.Error(err)
+			}
+			done = true
+		})
+		if err := w.s.RunUntil(time.Minute, func() bool { return done }); err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	w.hooks["photos"].status = http.StatusMovedPermanently
+	w.change(photos, object.Created, "a.jpg")
+	began := w.nodes[1].Wall().Add(time.Hour - KeptFor)
+	w.feed[photos][0].At = began
+	w.change(photos, object.Created, "b.jpg")
+	w.run(10 * time.Minute)
+	w.change(docs, object.Created, "c.jpg")
+	w.run(2 * look)
+	w.expect("docs", "c.jpg Created:Put")
+	want := State{Waiting: 2, Oldest: began, Error: "it answers 301 Moved Permanently"}
+	if got := state(); got != want {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+	if e := w.workers[0].job.State().Error; e != `webhook of bucket "photos": `+want.Error {
+		t.Errorf("the job says %q", e)
+	}
+	w.run(time.Hour)
+	w.hooks["photos"].status = 0
+	w.run(pauseMax * 2)
+	w.expect("photos", "b.jpg Created:Put")
+	if got := state(); got != (State{Dropped: 1}) {
+		t.Errorf("%+v", got)
+	}
+}
+
+// TestMany: of more changes than may wait, the oldest are dropped.
+func TestMany(t *testing.T) {
+	w := newTown(t)
+	w.many = KeptMax - 1
+	for _, key := range []string{"a.jpg", "b.jpg", "c.jpg", "d.jpg", "e.jpg"} {
+		w.change(photos, object.Created, key)
+	}
+	w.run(2 * look)
+	w.expect("photos", "e.jpg Created:Put")
+}

@@ -1,0 +1,264 @@
+package quota
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+	"granary/core/store/table"
+	"granary/sim/sched"
+)
+
+// town has buckets of one owner, and counts how often it is asked.
+type town struct {
+	objects map[bucket.BucketID]map[object.Key]int64 // sizes, with the charge for metadata
+	quota   bucket.Quota                             // of the owner
+	asked   int
+	fails   error
+	lag     func() // of an answer
+}
+
+func (w *town) Usage(_ context.Context, b bucket.BucketID) (u object.Usage, err error) {
+	w.asked++
+	w.lag()
+	for _, size := range w.objects[b] {
+		u = u.Add(object.Usage{Objects: 1, Bytes: size})
+	}
+	return u, w.fails
+}
+
+func (w *town) Head(_ context.Context, b bucket.BucketID, k object.Key, _ string) (object.Info, error) {
+	size, ok := w.objects[b][k]
+	if !ok {
+		return object.Info{}, fmt.Errorf("%s: %w", k, object.ErrNoSuchKey)
+	}
+	return object.Info{Size: size - object.EstimateCharge(k, nil)}, nil
+}
+
+// noItems is a store without K2V items.
+type noItems struct{}
+
+func (noItems) Usage(context.Context, bucket.BucketID) (table.Usage, error) {
+	return table.Usage{}, nil
+}
+
+func (w *town) QuotaOf(bucket.KeyID) (q bucket.Quota, owned []bucket.BucketID, err error) {
+	if w.quota == q {
+		return q, nil, nil
+	}
+	return w.quota, []bucket.BucketID{{1}, {2}}, nil
+}
+
+// client writes through one node.
+type client struct {
+	*Keeper
+	w *town
+}
+
+// put stores an object if the quotas allow it.
+func (c client) put(b *bucket.Bucket, k object.Key, size int64) error {
+	done, err := c.Admit(context.Background(), Write{Bucket: b, Replaces: k, Size: Size{1, size}})
+	if err != nil {
+		return err
+	}
+	defer done()
+	if c.w.objects[b.ID] == nil {
+		c.w.objects[b.ID] = map[object.Key]int64{}
+	}
+	c.w.objects[b.ID][k] = size
+	return nil
+}
+
+// visit runs f as a task of a node, with a client of another node.
+func visit(t *testing.T, f func(env *sched.Env, w *town, a, b client)) {
+	t.Helper()
+	s := sched.New(sched.Options{Seed: 1})
+	t.Cleanup(s.Stop)
+	env := s.NewEnv([32]byte{1}, "a")
+	w := &town{objects: map[bucket.BucketID]map[object.Key]int64{}, lag: func() {}}
+	node := func() client {
+		return client{New(Config{Env: env, Objects: w, Items: noItems{}, Buckets: w}), w}
+	}
+	done := false
+	env.Go("test", func() { f(env, w, node(), node()); done = true })
+	if err := s.RunUntil(time.Hour, func() bool { return done }); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// wants compares an error with the text of a refusal, empty for none.
+func wants(t *testing.T, what string, err error, text string) {
+	t.Helper()
+	if text == "" && err != nil || text != "" && (!errors.Is(err, ErrExceeded) || err.Error() != text) {
+		t.Errorf("%s: %v, want %q", what, err, text)
+	}
+}
+
+func pass(env *sched.Env, d time.Duration) { _ = env.Sleep(context.Background(), d) }
+
+func TestBucketQuota(t *testing.T) {
+	visit(t, func(env *sched.Env, w *town, a, _ client) {
+		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos",
+			Quota: bucket.Quota{Bytes: 100, Objects: 3}}
+		wants(t, "first", a.put(b, "a", 60), "")
+		wants(t, "too much", a.put(b, "b", 41),
+			"the quota of bucket photos is 100 bytes: 60 are in use, and this would add 41")
+		wants(t, "to the last byte", a.put(b, "b", 40), "")
+		wants(t, "replaced by the same size", a.put(b, "a", 60), "")
+		wants(t, "replaced by more", a.put(b, "a", 61),
+			"the quota of bucket photos is 100 bytes: 100 are in use, and this would add 1")
+		wants(t, "replaced by less", a.put(b, "a", 10), "")
+		pass(env, recheckAfter)
+		wants(t, "in the space that became free", a.put(b, "c", 50), "")
+		wants(t, "too many", a.put(b, "d", 0),
+			"the quota of bucket photos is 3 objects: 3 are in use, and this would add 1")
+		delete(w.objects[b.ID], "c")
+		pass(env, recheckAfter)
+		wants(t, "after a deletion", a.put(b, "d", 0), "")
+		b.Quota.Bytes = 1
+		wants(t, "replaced by less, above a new quota", a.put(b, "b", 39), "")
+	})
+}
+
+func TestReplacementFreesNothingEarly(t *testing.T) {
+	visit(t, func(env *sched.Env, _ *town, a, _ client) {
+		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Bytes: 100}}
+		wants(t, "first", a.put(b, "a", 100), "")
+		pass(env, keepFor)
+		_, err := a.Admit(context.Background(), Write{Bucket: b, Replaces: "a", Size: Size{1, 1}})
+		wants(t, "a replacement that does not end", err, "")
+		wants(t, "another object", a.put(b, "b", 99),
+			"the quota of bucket photos is 100 bytes: 101 are in use, and this would add 99")
+	})
+}
+
+// TestParallelReplacements: a write that fits once another replacement has ended is told to try again.
+func TestParallelReplacements(t *testing.T) {
+	visit(t, func(env *sched.Env, _ *town, a, _ client) {
+		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Bytes: 100}}
+		wants(t, "first", errors.Join(a.put(b, "a", 45), a.put(b, "b", 45)), "")
+		pass(env, keepFor)
+		done, err := a.Admit(context.Background(), Write{Bucket: b, Replaces: "a", Size: Size{1, 46}})
+		if wants(t, "a replacement", err, ""); !errors.Is(a.put(b, "b", 46), rpc.ErrOverloaded) {
+			t.Error("another one meanwhile is not told to try again")
+		}
+		done()
+		wants(t, "another one afterwards", a.put(b, "b", 46), "")
+	})
+}
+
+func TestKeyQuota(t *testing.T) {
+	visit(t, func(env *sched.Env, w *town, a, _ client) {
+		w.quota = bucket.Quota{Bytes: 100}
+		one := &bucket.Bucket{ID: bucket.BucketID{1}, Owner: "GK1"}
+		two := &bucket.Bucket{ID: bucket.BucketID{2}, Owner: "GK1"}
+		wants(t, "one bucket", a.put(one, "a", 60), "")
+		wants(t, "another one", a.put(two, "a", 60), "the quota of access key GK1, for all buckets that it "+
+			"owns, is 100 bytes: 60 are in use, and this would add 60")
+		w.quota = bucket.Quota{}
+		pass(env, recheckAfter)
+		wants(t, "without a quota", a.put(two, "a", 60), "")
+	})
+}
+
+// Requests in progress count. Replicas are asked once in ten seconds, and not at all without a quota.
+func TestCost(t *testing.T) {
+	visit(t, func(env *sched.Env, w *town, a, _ client) {
+		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos"}
+		for i := range 100 {
+			wants(t, "free", a.put(b, object.Key(fmt.Sprint(i)), 1), "")
+		}
+		if w.asked != 0 {
+			t.Errorf("asked %d times without a quota", w.asked)
+		}
+		b.Quota.Bytes = 1000
+		done, err := a.Admit(context.Background(), Write{Bucket: b, Size: Size{0, 800}})
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		for range 3 {
+			wants(t, "beside a large upload", a.put(b, "x", 101),
+				"the quota of bucket photos is 1000 bytes: 900 are in use, and this would add 101")
+			pass(env, time.Minute)
+		}
+		done()
+		pass(env, keepFor)
+		w.asked = 0
+		for i := range 100 {
+			wants(t, "in order", a.put(b, object.Key(fmt.Sprint(i)), 1), "")
+			pass(env, 99*time.Millisecond)
+		}
+		if w.asked != 1 {
+			t.Errorf("asked %d times in ten seconds, want once", w.asked)
+		}
+		w.fails = errors.New("no quorum")
+		pass(env, keepFor)
+		if err := a.put(b, "y", 1); !errors.Is(err, w.fails) {
+			t.Errorf("usage unknown: %v", err)
+		}
+	})
+}
+
+// While the replicas do not answer, requests wait for one question, not for one each. A request that was
+// cancelled has its error for itself.
+func TestOutage(t *testing.T) {
+	visit(t, func(env *sched.Env, w *town, a, _ client) {
+		w.lag, w.fails = func() { pass(env, 10*time.Second) }, errors.New("no quorum")
+		b := &bucket.Bucket{ID: bucket.BucketID{1}, Quota: bucket.Quota{Bytes: 100}}
+		puts := func(asked int) {
+			w.asked = 0
+			_ = rt.Each(context.Background(), env, "put", 5, 5, func(context.Context, int) error {
+				if err := a.put(b, "k", 1); !errors.Is(err, w.fails) {
+					t.Errorf("usage unknown: %v", err)
+				}
+				return nil
+			})
+			if w.asked != asked {
+				t.Errorf("asked %d times, want %d", w.asked, asked)
+			}
+		}
+		puts(1)
+		puts(1)
+		ctx, cancel := env.WithCancel(context.Background())
+		env.Go("cancelled", func() { _, _ = a.Admit(ctx, Write{Bucket: b}) })
+		pass(env, time.Second)
+		cancel()
+		puts(1)
+	})
+}
+
+// What two nodes admit exceeds a quota by at most what one of them admits in ten seconds.
+func TestTwoNodes(t *testing.T) {
+	visit(t, func(env *sched.Env, w *town, a, b client) {
+		photos := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Objects: 1000}}
+		for i := range 2000 {
+			_ = a.put(photos, object.Key(fmt.Sprint("a", i)), 1)
+			_ = b.put(photos, object.Key(fmt.Sprint("b", i)), 1)
+			pass(env, 100*time.Millisecond)
+		}
+		if n := len(w.objects[photos.ID]); n < 1000 || n > 1000+100 {
+			t.Errorf("%d objects, the quota is 1000, and a node writes 100 in ten seconds", n)
+		}
+	})
+}
+
+func TestAccountsAreBounded(t *testing.T) {
+	visit(t, func(_ *sched.Env, _ *town, a, _ client) {
+		for i := range 3 * accountsMax {
+			id := bucket.BucketID{byte(i), byte(i >> 8), 7}
+			if _, err := a.Keeper.Usage(context.Background(), id); err != nil {
+				t.Error(err)
+			}
+		}
+		if n := len(a.accounts); n > accountsMax {
+			t.Errorf("%d accounts, at most %d", n, accountsMax)
+		}
+	})
+}

@@ -1,0 +1,64 @@
+package block
+
+import (
+	"context"
+	"errors"
+
+	"granary/core/cluster/migration"
+	"granary/core/lib/kv"
+	"granary/core/store/table"
+)
+
+// Constants for tests outside the package.
+const (
+	RemoveDelay = removeDelay
+	ResyncMax   = resyncMax
+	ScrubEvery  = scrubEvery
+	ScrubGrace  = scrubGrace
+)
+
+// Known reports presence.
+func (s *Store) Known(h Hash) (bool, error) { return s.present(h) }
+
+// Forget deletes the record of a present block, without a change to the queues.
+func (s *Store) Forget(ctx context.Context, h Hash) error {
+	return s.kv.Update(ctx, func(w kv.Writer) error { w.Delete(presentKey(h)); return nil })
+}
+
+// Backlog is the counted length of the repair queue.
+func (s *Store) Backlog() int64 { return s.resync.len() }
+
+// DiskOf is the store's disk.
+func (s *Store) DiskOf() Disk { return s.disk }
+
+// ReportCorruption queues a check of a block.
+func (s *Store) ReportCorruption(h Hash) { s.reportUnreadable(h, ErrCorrupt) }
+
+// AwaitPending waits at this node for the blocks that a row refers to.
+func (s *Store) AwaitPending(ctx context.Context, pending ...Pending) error {
+	needs, err := MarshalPending(pending)
+	if err != nil {
+		return err
+	}
+	return s.awaitPending(ctx, needs)
+}
+
+// RefRow is the row of an owner's reference here.
+func (s *Store) RefRow(h Hash, o Owner) (row table.Row, err error) {
+	err = s.tables.Local(h[:], func(r *table.Reader) error {
+		v, ok, err := s.rows.refs.Get(r, o[:])
+		if err == nil && !ok {
+			err = errors.New("no such reference")
+		}
+		if err == nil {
+			row, err = s.rows.refs.Row(o[:], v)
+		}
+		return err
+	})
+	return row, err
+}
+
+// Keep stores a block here, as a call of its coordinator does.
+func (s *Store) Keep(ctx context.Context, h Hash, data []byte, ref table.Row, p migration.Plan) error {
+	return s.keep(ctx, h, append(data, 0), func() {}, ref, p)
+}

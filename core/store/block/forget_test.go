@@ -1,0 +1,157 @@
+package block_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/lib/kv"
+	"granary/core/store/block"
+	"granary/core/store/table"
+	"granary/core/store/table/rowkey"
+	"granary/sim/inventory"
+	"granary/sim/sched"
+)
+
+// collectingCluster is a cluster of three that collects deleted references after a minute.
+func collectingCluster(t *testing.T, o sched.Options) *testCluster {
+	c := newTestCluster(t, 3, o)
+	c.gc = table.GC{WriteMax: time.Minute, Every: 15 * time.Second}
+	for _, n := range c.nodes {
+		n.crash()
+		n.boot()
+	}
+	return c
+}
+
+// references counts the references that a node holds, deleted ones among them.
+func (h *testNode) references() (n int) {
+	h.c.t.Helper()
+	h.must(func(context.Context, *block.Store) error {
+		return inventory.Each(h.rows.Store, func(s inventory.Row) { n++ })
+	})
+	return n
+}
+
+// refRow is a reference as a node has it.
+func (h *testNode) refRow(hash block.Hash, owner byte) (row table.Row) {
+	h.c.t.Helper()
+	h.must(func(_ context.Context, s *block.Store) (err error) {
+		row, err = s.RefRow(hash, block.Owner{owner})
+		return err
+	})
+	return row
+}
+
+// TestReferencesGo: deleted references are collected on all replicas, and others stay. Then come a late
+// message of a coordinator with one of them, a copy from a replica, and a release of what is gone. None of
+// them leaves anything behind. A block that is stored again is present.
+func TestReferencesGo(t *testing.T) {
+	c := collectingCluster(t, sched.Options{Seed: 71, Shuffle: true})
+	a, b := c.nodes[0], c.nodes[1]
+	data, other := some(2, 4000)[0], some(2, 4000)[1]
+	h := block.HashOf(data)
+	if err := errors.Join(a.put(data, 1), a.put(other, 2)); err != nil {
+		t.Fatal(err)
+	}
+	late := a.refRow(h, 1)
+	gone := func(what string) {
+		t.Helper()
+		c.run(15 * time.Minute)
+		for _, n := range c.nodes {
+			if refs, file := n.references(), n.holds(h); refs != 1 || file {
+				t.Errorf("%s: %s has %d references, and the block: %v", what, n.name, refs, file)
+			}
+		}
+	}
+	for range 2 { // the second time nothing is there
+		if err := a.release(1, h); err != nil {
+			t.Fatal(err)
+		}
+		gone("released")
+	}
+	err := b.do(func(ctx context.Context, s *block.Store) error {
+		return s.Keep(ctx, h, data, late, c.view.Plan())
+	})
+	if !errors.Is(err, block.ErrReferenceDeleted) {
+		t.Errorf("a late block: %v", err)
+	}
+	err = b.do(func(ctx context.Context, _ *block.Store) error {
+		return b.rows.Change(ctx, func(rows func([]byte) *table.Tx) error {
+			_, err := rows(h[:]).Offer(table.Unsynced, []table.Row{late})
+			return err
+		})
+	})
+	if err != nil {
+		t.Errorf("a late copy: %v", err)
+	}
+	gone("late")
+	if err := b.put(data, 3); err != nil {
+		t.Fatal(err)
+	}
+	c.run(15 * time.Minute)
+	c.wantAll(data, other)
+}
+
+// A store was rolled back to when a reference was live that all others have collected since. After its
+// bootstrap it has neither the reference nor the block.
+func TestStoryForgottenReferenceOfOldStore(t *testing.T) {
+	caught(t, "block: a collected reference keeps its block", func(t *testing.T, o sched.Options) (bad int) {
+		c := collectingCluster(t, o)
+		a, old := c.nodes[0], c.nodes[2]
+		data := some(1, 4000)[0]
+		h := block.HashOf(data)
+		if err := a.put(data, 1); err != nil {
+			t.Fatal(err)
+		}
+		late := a.refRow(h, 1)
+		if err := a.release(1, h); err != nil {
+			t.Fatal(err)
+		}
+		c.run(15 * time.Minute)
+		for _, n := range c.nodes {
+			n.fence(settled)
+		}
+		old.forgetGCStates()
+		old.must(func(ctx context.Context, s *block.Store) error {
+			return s.Keep(ctx, h, data, late, c.view.Plan())
+		})
+		if !old.holds(h) || old.refers(h) != 1 {
+			t.Fatal("no story: the old store does not have the block")
+		}
+		old.fence(migration.Guard{Newest: 1, ReadFence: 1, Replacement: true})
+		for _, n := range c.nodes[:2] {
+			old.must(func(ctx context.Context, _ *block.Store) error {
+				_, err := old.rows.TakeOver(ctx, n.id, []rowkey.Range{rowkey.Under(0, 0xffff)},
+					migration.Source{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
+				return err
+			})
+		}
+		old.fence(settled)
+		c.run(15 * time.Minute)
+		for _, n := range c.nodes {
+			if n.references() != 0 {
+				t.Errorf("%s has %d references", n.name, n.references())
+			}
+			if n.holds(h) {
+				bad++
+			}
+		}
+		return bad
+	})
+}
+
+var settled = migration.Guard{Newest: 1, ReadFence: 1, Since: 1, Synced: 1}
+
+// forgetGCStates removes the GC states of a node.
+func (h *testNode) forgetGCStates() {
+	h.c.t.Helper()
+	h.must(func(ctx context.Context, _ *block.Store) error {
+		return h.local.Update(ctx, func(w kv.Writer) error {
+			kv.DeleteRange(w, []byte("\x01table/gc/"), []byte("\x01table/gc0"))
+			return nil
+		})
+	})
+}

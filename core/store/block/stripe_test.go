@@ -1,0 +1,253 @@
+package block
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/lib/kv/memkv"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/table"
+	"granary/sim/sched"
+)
+
+// oneFileDisk holds one file.
+type oneFileDisk struct {
+	Disk
+	stored []byte
+	reads  int
+}
+
+func (d *oneFileDisk) Read(_ context.Context, _ Hash, dst []byte) ([]byte, error) {
+	d.reads++
+	if d.stored == nil {
+		return dst, ErrNotFound
+	}
+	return append(dst, d.stored...), nil
+}
+
+// stripeStore has what stripes need, and cannot store a block.
+func stripeStore(env *sched.Env, d Disk) *Store {
+	return &Store{env: env, kv: memkv.Open(env, memkv.NewImage(), memkv.Options{}), lock: env.NewLock(),
+		codecs: newCodecs(env, false), disk: d,
+		group:     rt.NewGroup(env, env.Background()),
+		inbound:   newPool(env, env.NewPool(), "inbound", 2),
+		serving:   newPool(env, env.NewPool(), "serving", 2),
+		transfers: map[transferID]*transfer{}, stripedReads: map[transferID]*stripedRead{},
+		sources: map[rt.NodeID]*source{}, targets: map[rt.NodeID]*target{}}
+}
+
+// stripeRequests makes the stripes of a block.
+func stripeRequests(h Hash, stored []byte, transfer uint64) (reqs []*stripeRequest) {
+	for off := 0; off < len(stored); off += stripeBytes {
+		reqs = append(reqs, &stripeRequest{Hash: h, Transfer: transfer, Size: len(stored), Offset: off,
+			Data: stored[off:min(off+stripeBytes, len(stored))]})
+	}
+	reqs[0].Ref = &table.Row{}
+	return reqs
+}
+
+// together calls f for 0 to n-1, each in a task, and returns the errors.
+func together(ctx context.Context, env rt.Env, n int, f func(ctx context.Context, i int) error) []error {
+	errs := make([]error, n)
+	g := rt.NewGroup(env, ctx)
+	for i := range n {
+		g.Go("stripe", func(ctx context.Context) error {
+			errs[i] = f(ctx, i)
+			return nil
+		})
+	}
+	g.Wait()
+	return errs
+}
+
+// A block whose stripes do not match its hash is refused, by one call for all, and its memory is released.
+func TestPiecesAreVerified(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		s := stripeStore(env, nil)
+		stored := append(pattern(5*stripeBytes+77), formPlain)
+		reqs := stripeRequests(Hash{1}, stored, 7)
+		answers := 0
+		for i, err := range together(ctx, env, len(reqs), func(ctx context.Context, i int) error {
+			_, err := s.handleStripe(ctx, rt.NodeID{9}, reqs[i])
+			return err
+		}) {
+			if errors.Is(err, ErrCorrupt) {
+				answers++
+			} else if !errors.Is(err, rpc.ErrUnanswered) {
+				t.Errorf("stripe %d of a block that is another: %v, want ErrCorrupt or nothing", i, err)
+			}
+		}
+		if answers != 1 {
+			t.Errorf("%d of %d stripes were answered, want one", answers, len(reqs))
+		}
+		if n := s.inbound.limit.InUse(); n != 0 || len(s.transfers) != 0 {
+			t.Errorf("%d buffers and %d transfers are left over", n, len(s.transfers))
+		}
+	})
+}
+
+// A transfer lives as long as one of its calls: when they are cancelled nothing stays. Transfers of two
+// senders with one number are two.
+func TestPiecesAreForgottenWithTheirCalls(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		s := stripeStore(env, nil)
+		reqs := stripeRequests(Hash{1}, append(pattern(3*stripeBytes), formPlain), 7)
+		short, cancel := env.WithTimeout(ctx, time.Second)
+		defer cancel()
+		for i, err := range together(short, env, 4, func(ctx context.Context, i int) error {
+			_, err := s.handleStripe(ctx, rt.NodeID{byte(i % 2)}, reqs[i/2])
+			return err
+		}) {
+			if !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("call %d of two unfinished transfers: %v, want DeadlineExceeded", i, err)
+			}
+		}
+		if n := s.inbound.limit.InUse(); n != 0 || len(s.transfers) != 0 {
+			t.Errorf("%d buffers and %d transfers are left over", n, len(s.transfers))
+		}
+	})
+}
+
+func TestStrangePiecesAreRefused(t *testing.T) {
+	good := stripeRequests(Hash{1}, append(pattern(3*stripeBytes), formPlain), 7)[1]
+	for name, spoil := range map[string]func(*stripeRequest){
+		"empty block":            func(r *stripeRequest) { r.Size = 0 },
+		"block too large":        func(r *stripeRequest) { r.Size = SizeMax + trailer + 1 },
+		"before the block":       func(r *stripeRequest) { r.Offset = -stripeBytes },
+		"behind the block":       func(r *stripeRequest) { r.Offset = 4 * stripeBytes },
+		"between two stripes":    func(r *stripeRequest) { r.Offset++ },
+		"too short":              func(r *stripeRequest) { r.Data = r.Data[1:] },
+		"a reference in between": func(r *stripeRequest) { r.Ref = &table.Row{} },
+		"none at the beginning":  func(r *stripeRequest) { r.Offset = 0 },
+	} {
+		bad := *good
+		spoil(&bad)
+		if err := bad.check(); !errors.Is(err, rpc.ErrMalformed) {
+			t.Errorf("%s: %v, want ErrMalformed", name, err)
+		}
+	}
+	if err := good.check(); err != nil {
+		t.Errorf("a good stripe: %v", err)
+	}
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		s := stripeStore(env, nil)
+		short, cancel := env.WithTimeout(ctx, time.Second)
+		defer cancel()
+		errs := together(short, env, 2, func(ctx context.Context, _ int) error {
+			_, err := s.handleStripe(ctx, rt.NodeID{}, good)
+			return err
+		})
+		if !slices.ContainsFunc(errs, func(err error) bool { return errors.Is(err, rpc.ErrMalformed) }) {
+			t.Errorf("a stripe that came twice: %v", errs)
+		}
+	})
+}
+
+// A block that is read in stripes is read from disk once, and held until all stripes were requested or a time
+// has passed.
+func TestStripedReads(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		stored := append(pattern(4*stripeBytes+5), formPlain)
+		d := &oneFileDisk{stored: stored}
+		s := stripeStore(env, d)
+		readStripe := func(i, n int) ([]byte, error) {
+			resp, err := s.handleReadStripe(ctx, rt.NodeID{9}, &readStripeRequest{Hash: Hash{1},
+				Transfer: uint64(n),
+				Stripes:  n, Offset: i * stripeBytes})
+			if err != nil {
+				return nil, err
+			}
+			if resp.Size != len(stored) {
+				t.Errorf("stripe %d is of %d bytes, want %d", i, resp.Size, len(stored))
+			}
+			return resp.Data, nil
+		}
+		const asked = 7 // two more than there are
+		got := make([][]byte, asked)
+		for i, err := range together(ctx, env, asked, func(_ context.Context, i int) (err error) {
+			got[i], err = readStripe(i, asked)
+			return err
+		}) {
+			if err != nil {
+				t.Errorf("stripe %d: %v", i, err)
+			}
+		}
+		if whole := slices.Concat(got...); !slices.Equal(whole, stored) || d.reads != 1 {
+			t.Errorf("%d bytes of %d came, in %d readings of the disk", len(whole), len(stored), d.reads)
+		}
+		if _, err := readStripe(0, 3); err != nil {
+			t.Error(err)
+		}
+		env.Sleep(ctx, stripedReadMax/2)
+		if n := s.serving.limit.InUse(); n != 1 {
+			t.Errorf("%d buffers are held for a striped read that was begun, want 1", n)
+		}
+		env.Sleep(ctx, stripedReadMax)
+		reads := d.reads
+		if _, err := readStripe(1, 3); !errors.Is(err, ErrNotFound) || d.reads != reads {
+			t.Errorf("a stripe that is asked for too late: %v, %d readings; want ErrNotFound and none", err,
+				d.reads-reads)
+		}
+		if n := s.serving.limit.InUse(); n != 0 || len(s.stripedReads) != 1 {
+			t.Errorf("%d buffers are left over of %d striped reads that lack one stripe, want 0 of 1", n,
+				len(s.stripedReads))
+		}
+		if _, err := readStripe(2, 3); !errors.Is(err, ErrNotFound) {
+			t.Errorf("the last stripe, too late: %v, want ErrNotFound", err)
+		}
+		env.Sleep(ctx, time.Millisecond)
+		if len(s.stripedReads) != 0 {
+			t.Errorf("%d striped reads are left over after the last stripe", len(s.stripedReads))
+		}
+		d.stored = nil
+		if _, err := readStripe(0, 5); !errors.Is(err, ErrNotFound) {
+			t.Errorf("a block that is not here: %v, want ErrNotFound", err)
+		}
+		env.Sleep(ctx, getTimeout+stripedReadMax)
+		if len(s.stripedReads) != 0 {
+			t.Errorf("%d striped reads are left over when no request can come any more", len(s.stripedReads))
+		}
+		for _, bad := range []readStripeRequest{{Stripes: 0}, {Stripes: 1000}, {Stripes: 1, Offset: 1},
+			{Stripes: 1, Offset: -stripeBytes}} {
+			if _, err := s.handleReadStripe(ctx, rt.NodeID{}, &bad); !errors.Is(err, rpc.ErrMalformed) {
+				t.Errorf("%+v: %v, want ErrMalformed", bad, err)
+			}
+		}
+	})
+}
+
+// Transfer times of a node's blocks are measured.
+func TestUsual(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		s, from := stripeStore(env, nil), rt.NodeID{1}
+		if _, d := s.arrivedFrom(from); d != 0 {
+			t.Errorf("a node that delivered nothing usually takes %v", d)
+		}
+		for range 50 {
+			r, at := s.beginFetch(from)
+			env.Sleep(ctx, 100*time.Millisecond)
+			s.endFetch(r, at, true)
+		}
+		if _, d := s.arrivedFrom(from); d < 100*time.Millisecond || d > 110*time.Millisecond {
+			t.Errorf("after many blocks in 100 ms the usual time is %v", d)
+		}
+		r, at := s.beginFetch(from)
+		env.Sleep(ctx, time.Minute)
+		s.endFetch(r, at, false)
+		if _, d := s.arrivedFrom(from); d > 110*time.Millisecond || r.inFlight != 0 {
+			t.Errorf("a block that was not delivered counts: %v, %d under way", d, r.inFlight)
+		}
+	})
+}
+
+func pattern(n int) []byte {
+	b := make([]byte, n)
+	for i := range b {
+		b[i] = byte(i*7 + i>>8)
+	}
+	return b
+}

@@ -1,0 +1,153 @@
+package bucket_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
+)
+
+// TestPolicy: every node sees a policy and a public access block, and their replacement and removal. A policy
+// that names an unknown key is refused, and so is a public one where that is blocked.
+func TestPolicy(t *testing.T) {
+	w := newTown(t, 11)
+	b, err := w.create(0, "photos", "me")
+	if err != nil {
+		t.Fatal(err)
+	}
+	parse := func(principal string) *policy.Policy {
+		p, err := policy.Parse("photos", `{"Statement":{"Effect":"Allow","Principal":`+principal+
+			`,"Action":"s3:GetObject","Resource":"arn:aws:s3:::photos/*"}}`)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p
+	}
+	public := parse(`"*"`)
+	set := func(p *policy.Policy) error {
+		return w.on(0, func(ctx context.Context, s *bucket.Store) error { return s.SetPolicy(ctx, b, p) })
+	}
+	block := func(block *policy.PublicAccessBlock) {
+		t.Helper()
+		err := w.on(1, func(ctx context.Context, s *bucket.Store) error { return s.SetBlock(ctx, b, block) })
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.run(time.Second)
+		if b, err = w.find(0, "photos"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	stranger := policy.Request{Action: "s3:GetObject", Object: "a"}
+	expect := func(when string, allowed bool) {
+		t.Helper()
+		w.run(time.Second)
+		for i := range 3 {
+			got, err := w.find(i, "photos")
+			if d := got.Decide(stranger); err != nil || d.Allowed != allowed {
+				t.Errorf("%s, node %d: %+v, %v", when, i, d, err)
+			}
+		}
+	}
+	expect("at first", false)
+	if err := set(public); err != nil {
+		t.Fatal(err)
+	}
+	expect("public", true)
+	block(&policy.PublicAccessBlock{RestrictPublicBuckets: true, BlockPublicPolicy: true})
+	expect("restricted", false)
+	if err := set(public); !errors.Is(err, bucket.ErrPublicBlocked) {
+		t.Errorf("blocked: %v", err)
+	}
+	block(&policy.PublicAccessBlock{})
+	if b.Block == nil {
+		t.Error("a block of nothing is none")
+	}
+	expect("a block of nothing", true)
+	block(nil)
+	if b.Block != nil {
+		t.Errorf("a block that was taken away: %+v", b.Block)
+	}
+	if err := set(parse(`{"AWS":"GKNOBODY"}`)); !errors.Is(err, policy.ErrMalformed) {
+		t.Errorf("an unknown key: %v", err)
+	}
+	if err := set(nil); err != nil {
+		t.Fatal(err)
+	}
+	expect("taken away", false)
+}
+
+// TestDecide: what the owner permission opens no policy closes for the policy itself, and what a grant allows
+// a policy may deny.
+func TestDecide(t *testing.T) {
+	denial, err := policy.Parse("b",
+		`{"Statement":{"Sid":"none","Effect":"Deny","Principal":"*","Action":"s3:*",`+
+			`"Resource":["arn:aws:s3:::b","arn:aws:s3:::b/*"]}}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := bucket.Bucket{Name: "b", Grants: []bucket.Grant{{Key: "GK1", Read: true, Owner: true}, {Key: "GK2",
+		Read: true}}}
+	for _, tt := range []struct {
+		key    string
+		action policy.Action
+		policy *policy.Policy
+		want   bucket.Decision
+	}{
+		{"GK2", "s3:GetObject", nil, bucket.Decision{Allowed: true, Rule: "the read permission of key GK2"}},
+		{"GK2", "s3:GetObject", denial, bucket.Decision{Rule: "statement 1 (none) of the policy denies it"}},
+		{"GK2", "s3:PutObject", nil,
+			bucket.Decision{Rule: "no grant and no statement of the policy allows it"}},
+		{"GK1", "s3:DeleteBucket", denial,
+			bucket.Decision{Rule: "statement 1 (none) of the policy denies it"}},
+		{"GK1", "s3:PutBucketPolicy", denial, bucket.Decision{Allowed: true,
+			Rule: "the owner permission: no policy takes it away for the policy itself"}},
+		{"GK2", "s3:PutBucketPolicy", denial,
+			bucket.Decision{Rule: "statement 1 (none) of the policy denies it"}},
+		{"GK1", "s3:CreateBucket", nil,
+			bucket.Decision{Rule: "s3:CreateBucket is no action on a bucket or an object"}},
+	} {
+		b.Policy = tt.policy
+		if got := b.Decide(policy.Request{Key: tt.key, Action: tt.action, Object: "a"}); got != tt.want {
+			t.Errorf("%s %s: %+v, want %+v", tt.key, tt.action, got, tt.want)
+		}
+	}
+}
+
+// TestStatementsForEverybody: they never allow owner actions, and nothing at all under RestrictPublicBuckets,
+// whether or not the request is signed. Statements that name the key still count.
+func TestStatementsForEverybody(t *testing.T) {
+	const resources = `"Resource":["arn:aws:s3:::b","arn:aws:s3:::b/*"]`
+	p, err := policy.Parse("b", `{"Statement":[
+		{"Effect":"Allow","Principal":"*","Action":"s3:*",`+resources+`},
+		{"Effect":"Allow","Principal":{"AWS":"named"},"Action":"s3:*",`+resources+`}]}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		key            string
+		action         policy.Action
+		restrict, want bool
+	}{
+		{"stranger", "s3:GetObject", false, true},
+		{"stranger", "s3:GetObject", true, false},
+		{"", "s3:GetObject", true, false},
+		{"reader", "s3:GetObject", true, true},
+		{"reader", "s3:PutObject", true, false},
+		{"named", "s3:GetObject", true, true},
+		{"", "s3:PutBucketPolicy", false, false},
+		{"stranger", "s3:PutBucketPolicy", false, false},
+		{"stranger", "s3:BypassGovernanceRetention", false, false},
+		{"reader", "s3:DeleteBucket", false, false},
+		{"named", "s3:PutBucketPolicy", false, true},
+	} {
+		b := bucket.Bucket{Name: "b", Policy: p, Grants: []bucket.Grant{{Key: "reader", Read: true}},
+			Block: &policy.PublicAccessBlock{RestrictPublicBuckets: tt.restrict}}
+		if got := b.Decide(policy.Request{Key: tt.key, Action: tt.action}); got.Allowed != tt.want {
+			t.Errorf("%+v: %+v", tt, got)
+		}
+	}
+}

@@ -1,0 +1,101 @@
+package bucket_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"granary/core/s3/lifecycle"
+	"granary/core/s3/policy"
+	"granary/core/s3/tagging"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+)
+
+// TestBackup: buckets and access keys come back in another cluster as they were, but copied to no other
+// store. A key that has another secret there stays.
+func TestBackup(t *testing.T) {
+	before, after := newTown(t, 1), newTown(t, 2)
+	var saved []bucket.Saved
+	var want bucket.Bucket
+	var key bucket.Key
+	err := before.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
+		if key, err = s.CreateKey(ctx, "anna", true); err != nil {
+			return err
+		}
+		b, err := s.Create(ctx, "photos", key.ID)
+		if err != nil {
+			return err
+		}
+		p, err := policy.Parse("photos", `{"Statement":[{"Effect":"Allow","Principal":"*",`+
+			`"Action":"s3:GetObject","Resource":"arn:aws:s3:::photos/*"}]}`)
+		if err != nil {
+			return err
+		}
+		_, grant := s.Change(ctx, "photos", "GKother", func(g *bucket.Grant) { g.Read = true })
+		_, quota := s.SetQuota(ctx, b, func(q *bucket.Quota) { q.Bytes = 7 })
+		_, hook := s.SetNotification(ctx, b, func(*bucket.Notification) *bucket.Notification {
+			return &bucket.Notification{URL: "http://hook/"}
+		})
+		err = errors.Join(grant, quota, hook, s.SetVersioning(ctx, b, bucket.Versioned),
+			s.SetObjectLock(ctx, b, bucket.ObjectLock{Mode: bucket.Governance, Days: 3}),
+			s.SetPolicy(ctx, b, p), s.SetConsistency(ctx, b, table.Eventual), s.SetMaxRetention(ctx, b, 30),
+			s.SetTags(ctx, b, tagging.Set{{Key: "a", Value: "b"}}),
+			s.SetLifecycle(ctx, b, lifecycle.Rules{{ID: "old", Days: 9}}),
+			s.SetCopyTo(ctx, b, &bucket.CopyTo{Endpoint: "http://far", Bucket: "c", Key: "k", Secret: "s"}))
+		if err != nil {
+			return err
+		}
+		if want, err = s.ByName(ctx, "photos"); err != nil {
+			return err
+		}
+		saved, err = s.Save(ctx)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 2 { // it may be repeated
+		if err := after.on(1, func(ctx context.Context, s *bucket.Store) error {
+			for _, one := range saved {
+				was, err := s.Load(ctx, one)
+				if err != nil {
+					return err
+				}
+				if one.Bucket == "photos" && (was == nil || was.Endpoint != "http://far") {
+					t.Errorf("it was copied to %v", was)
+				}
+			}
+			return nil
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	after.run(time.Second)
+	err = after.on(2, func(ctx context.Context, s *bucket.Store) error {
+		got, err := s.ByName(ctx, "photos")
+		want.CopyTo = nil
+		if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(bucket.Bucket{}, "ID", "Created", "Policy"),
+			cmpopts.EquateEmpty()); diff != "" || got.Policy.Document() != want.Policy.Document() {
+			t.Errorf("(-want +got)\n%s%s", diff, got.Policy.Document())
+		}
+		k, failed := s.Key(ctx, key.ID)
+		if k != key {
+			t.Errorf("key %s, %v", k.ID, failed)
+		}
+		if _, err := s.RotateKey(ctx, key.ID, 0); err != nil {
+			return err
+		}
+		if _, err := s.Load(ctx, saved[0]); !errors.Is(err, bucket.ErrKeyExists) {
+			t.Errorf("a key that was rotated: %v", err)
+		}
+		return errors.Join(err, failed)
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,93 @@
+package bucket_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/store/bucket"
+)
+
+// TestFiles: a file is on every node as soon as it is written, also on one that has not received it yet,
+// until it is deleted.
+func TestFiles(t *testing.T) {
+	w := newTown(t, 12)
+	write := func(node int, name string, data []byte) {
+		t.Helper()
+		if err := w.on(node, func(ctx context.Context, s *bucket.Store) error {
+			return s.WriteFile(ctx, name, data)
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	read := func(node int, name string) (data string, err error) {
+		err = w.on(node, func(ctx context.Context, s *bucket.Store) error {
+			f, err := s.ReadFile(ctx, name)
+			data = string(f.Data)
+			return err
+		})
+		return data, err
+	}
+	write(0, "a/answer", []byte("1"))
+	if got, err := read(1, "a/answer"); got != "1" || err != nil {
+		t.Errorf("at once, elsewhere: %q, %v", got, err)
+	}
+	write(1, "a/answer", []byte("2"))
+	write(2, "b", []byte("3"))
+	w.run(time.Second)
+	for node := range 3 {
+		if got, err := read(node, "a/answer"); got != "2" || err != nil {
+			t.Errorf("replaced, node %d: %q, %v", node, got, err)
+		}
+		err := w.on(node, func(_ context.Context, s *bucket.Store) error {
+			names, err := s.Files("a/")
+			if !slices.Equal(names, []string{"a/answer"}) {
+				t.Errorf("node %d lists %q", node, names)
+			}
+			return err
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	}
+	write(2, "a/answer", nil)
+	w.run(time.Second)
+	if got, err := read(0, "a/answer"); !errors.Is(err, bucket.ErrNoSuchFile) {
+		t.Errorf("deleted: %q, %v", got, err)
+	}
+}
+
+// TestLock: one node at a time has a lock. When it releases it, or crashes, another one gets it.
+func TestLock(t *testing.T) {
+	w := newTown(t, 13)
+	holders, most := 0, 0
+	visit := func(ctx context.Context, s *bucket.Store) error {
+		release, err := s.Lock(ctx, "work")
+		if err != nil {
+			return err
+		}
+		defer release()
+		holders++
+		most = max(most, holders)
+		defer func() { holders-- }()
+		return w.Machines[0].Env.Sleep(ctx, 2*time.Minute) // longer than the lock lasts without a word
+	}
+	for i, err := range w.both([]int{0, 1, 2}, visit) {
+		if err != nil {
+			t.Errorf("node %d: %v", i, err)
+		}
+	}
+	if most != 1 {
+		t.Errorf("%d nodes had the lock at once", most)
+	}
+	take := func(ctx context.Context, s *bucket.Store) error { _, err := s.Lock(ctx, "work"); return err }
+	if err := w.on(0, take); err != nil {
+		t.Fatal(err)
+	}
+	w.isolate(0)
+	if err := w.on(1, take); err != nil {
+		t.Errorf("after the holder was cut off: %v", err)
+	}
+}

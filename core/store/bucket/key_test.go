@@ -1,0 +1,410 @@
+package bucket_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/cluster/quorum"
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+)
+
+// secrets returns the secrets that may sign for a key at a node.
+func (w *town) secrets(i int, id bucket.KeyID) (valid []string, err error) {
+	w.t.Helper()
+	err = w.on(i, func(ctx context.Context, s *bucket.Store) (err error) {
+		_, valid, err = s.Secrets(ctx, id)
+		return err
+	})
+	return valid, err
+}
+
+// key creates an access key that is valid for a while.
+func (w *town) key(i int, valid time.Duration) (k bucket.Key) {
+	w.t.Helper()
+	w.must(i, func(ctx context.Context, s *bucket.Store) (err error) {
+		k = bucket.Key{}
+		if valid > 0 {
+			k.Expires = w.Machines[i].Env.Wall().Add(valid)
+		}
+		k, err = s.PutKey(ctx, k)
+		return err
+	})
+	return k
+}
+
+// must is on for what has to succeed.
+func (w *town) must(i int, f func(ctx context.Context, s *bucket.Store) error) {
+	w.t.Helper()
+	if err := w.on(i, f); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// TestRotation: after a rotation both secrets are valid on every node, until the overlap is over.
+func TestRotation(t *testing.T) {
+	const overlap = 20 * time.Second
+	w := newTown(t, 11)
+	old := w.key(0, 0)
+	var k bucket.Key
+	w.must(1, func(ctx context.Context, s *bucket.Store) (err error) {
+		k, err = s.RotateKey(ctx, old.ID, overlap)
+		return err
+	})
+	again := func(ctx context.Context, s *bucket.Store) error {
+		_, err := s.RotateKey(ctx, old.ID, overlap)
+		return err
+	}
+	if err := w.on(2, again); !errors.Is(err, bucket.ErrRotating) {
+		t.Errorf("another rotation during the overlap: %v", err)
+	}
+	w.run(time.Second)
+	for i := range 3 {
+		if got, err := w.secrets(i, k.ID); err != nil || !slices.Equal(got, []string{k.Secret, old.Secret}) {
+			t.Errorf("node %d, during the overlap: %q, %v", i, got, err)
+		}
+	}
+	w.run(overlap)
+	for i := range 3 {
+		if got, err := w.secrets(i, k.ID); err != nil || !slices.Equal(got, []string{k.Secret}) {
+			t.Errorf("node %d, after the overlap: %q, %v", i, got, err)
+		}
+	}
+	w.must(2, again)
+}
+
+// TestQuotaUndoesNoRevocation: a quota is set while another node rotates the key. The old secret stays ended.
+func TestQuotaUndoesNoRevocation(t *testing.T) {
+	w := newTown(t, 16)
+	old := w.key(0, 0)
+	w.run(time.Second)
+	m := w.Machines[0]
+	m.Env.Go("rotate", func() {
+		if _, err := m.Node.Buckets().RotateKey(m.Env.Background(), old.ID, 0); err != nil {
+			t.Error(err)
+		}
+	})
+	w.run(5 * time.Millisecond)
+	w.must(1, func(ctx context.Context, s *bucket.Store) error {
+		_, err := s.SetKeyQuota(ctx, old.ID, 7)
+		return err
+	})
+	w.run(time.Second)
+	if got, err := w.secrets(2, old.ID); err != nil || slices.Contains(got, old.Secret) {
+		t.Errorf("the old secret is valid again: %v", err)
+	}
+}
+
+// TestQuotaUndoesNoLateRevocation: nor does it if the key has a stamp that is ahead of all clocks.
+func TestQuotaUndoesNoLateRevocation(t *testing.T) {
+	w := newTown(t, 16)
+	k := w.key(0, 0)
+	w.must(0, func(ctx context.Context, s *bucket.Store) error { return s.StampKey(ctx, k, time.Hour) })
+	w.run(time.Second)
+	first := w.Machines[0].Node.Buckets()
+	errs := w.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
+		if s == first {
+			return s.DeleteKey(ctx, k.ID)
+		}
+		_, err := s.SetKeyQuota(ctx, k.ID, 7)
+		return err
+	})
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+	w.run(time.Second)
+	if _, err := w.secrets(2, k.ID); !errors.Is(err, bucket.ErrNoSuchKey) {
+		t.Errorf("the deleted key: %v", err)
+	}
+}
+
+// TestKeysExpire: a key ends by itself on every node, also where the clock is wrong. It is still listed.
+func TestKeysExpire(t *testing.T) {
+	const valid = 30 * time.Second
+	w := newTown(t, 12)
+	w.Machines[2].Env.SetWallOffset(-time.Hour)
+	w.run(10 * time.Second) // the clocks are compared
+	k := w.key(0, valid)
+	w.run(time.Second)
+	for i := range 3 {
+		if _, err := w.secrets(i, k.ID); err != nil {
+			t.Errorf("node %d, before the end: %v", i, err)
+		}
+	}
+	w.run(valid)
+	for i := range 3 {
+		if _, err := w.secrets(i, k.ID); !errors.Is(err, bucket.ErrKeyEnded) {
+			t.Errorf("node %d, after the end: %v", i, err)
+		}
+	}
+	w.must(1, func(_ context.Context, s *bucket.Store) error {
+		all, err := s.Keys()
+		if len(all) != 1 || !all[0].Expires.Equal(k.Expires) {
+			t.Errorf("listed: %#v, want its end at %v", all, k.Expires)
+		}
+		return err
+	})
+}
+
+// TestDeletedKeyLeavesNoGrant: a key that is imported again under the id of a deleted one may use nothing.
+func TestDeletedKeyLeavesNoGrant(t *testing.T) {
+	w := newTown(t, 13)
+	k := w.key(0, 0)
+	w.must(0, func(ctx context.Context, s *bucket.Store) error {
+		b, err := s.Create(ctx, "photos", "me")
+		if err != nil {
+			return err
+		}
+		p, err := (*policy.Policy)(nil).With("photos",
+			policy.Folder("photos", "a/", string(k.ID), policy.Reads),
+			policy.Folder("photos", "web/", "", policy.Reads))
+		if err != nil {
+			return err
+		}
+		if err := s.SetPolicy(ctx, b, p); err != nil {
+			return err
+		}
+		// The policy, which is public, stays.
+		if err := s.SetBlock(ctx, b, &policy.PublicAccessBlock{BlockPublicPolicy: true}); err != nil {
+			return err
+		}
+		_, err = s.Change(ctx, "photos", k.ID, func(g *bucket.Grant) { g.Read = true })
+		return err
+	})
+	w.must(1, func(ctx context.Context, s *bucket.Store) error { return s.DeleteKey(ctx, k.ID) })
+	w.run(time.Second)
+	b, err := w.find(2, "photos")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if g, ok := b.Grant(k.ID); ok || b.Policy.Names(string(k.ID)) {
+		t.Errorf("left: %+v, %s", g, b.Policy.Document())
+	}
+	if _, ok := b.Grant("me"); !ok || !b.Policy.Public() {
+		t.Errorf("what others may is gone: %+v, %s", b.Grants, b.Policy.Document())
+	}
+}
+
+// TestDeletedKeyAndNewPolicy: a node that deletes a key does not bring back the policy that it knew before.
+func TestDeletedKeyAndNewPolicy(t *testing.T) {
+	w := newTown(t, 16)
+	k := w.key(0, 0)
+	both, err := (*policy.Policy)(nil).With("photos",
+		policy.Folder("photos", "a/", string(k.ID), policy.Reads),
+		policy.Folder("photos", "web/", "", policy.Reads))
+	if err != nil {
+		t.Fatal(err)
+	}
+	private, err := both.Private("photos")
+	if err != nil {
+		t.Fatal(err)
+	}
+	set := func(p *policy.Policy) {
+		w.must(0, func(ctx context.Context, s *bucket.Store) error {
+			b, err := s.ByName(ctx, "photos")
+			if err != nil {
+				return err
+			}
+			return s.SetPolicy(ctx, b, p)
+		})
+	}
+	if _, err := w.create(0, "photos", "me"); err != nil {
+		t.Fatal(err)
+	}
+	set(both)
+	w.run(time.Second)
+	w.isolate(1)
+	set(private)
+	if err := w.Net.Model().Rejoin(w.Machines[1].Name); err != nil {
+		t.Fatal(err)
+	}
+	w.must(1, func(ctx context.Context, s *bucket.Store) error { return s.DeleteKey(ctx, k.ID) })
+	w.run(time.Second)
+	if b, err := w.find(2, "photos"); err != nil || b.Policy != nil {
+		t.Errorf("the policy is %s, %v; want none", b.Policy.Document(), err)
+	}
+}
+
+// TestTokens: a token is valid on every node until it is deleted or ends; the nodes know no secret.
+func TestTokens(t *testing.T) {
+	w := newTown(t, 14)
+	create := func(name string, valid time.Duration) (secret string) {
+		t.Helper()
+		w.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
+			_, secret, err = s.CreateToken(ctx, bucket.Token{Name: name, Scope: "read",
+				Expires: w.Machines[0].Env.Wall().Add(valid)})
+			return err
+		})
+		return secret
+	}
+	monitor, short := create("monitor", time.Hour), create("short", 5*time.Second)
+	err := w.on(1, func(ctx context.Context, s *bucket.Store) error {
+		_, _, err := s.CreateToken(ctx, bucket.Token{Name: "monitor"})
+		return err
+	})
+	if !errors.Is(err, bucket.ErrTokenExists) {
+		t.Errorf("a name twice: %v", err)
+	}
+	valid := func(i int, secret string) (err error) {
+		return w.on(i, func(ctx context.Context, s *bucket.Store) error {
+			found, err := s.Token(secret)
+			if err == nil && found.Scope != "read" {
+				t.Errorf("found %+v", found)
+			}
+			return err
+		})
+	}
+	for i := range 3 {
+		if err := errors.Join(valid(i, monitor), valid(i, short)); err != nil {
+			t.Errorf("node %d: %v", i, err)
+		}
+	}
+	w.run(5 * time.Second)
+	revoke := func(ctx context.Context, s *bucket.Store) error { return s.DeleteToken(ctx, "monitor") }
+	w.must(2, revoke)
+	w.run(time.Second)
+	for i := range 3 {
+		for _, secret := range []string{monitor, short, "guessed"} {
+			if err := valid(i, secret); !errors.Is(err, bucket.ErrNoSuchToken) {
+				t.Errorf("node %d: %v", i, err)
+			}
+		}
+	}
+	if err := w.on(0, revoke); !errors.Is(err, bucket.ErrNoSuchToken) {
+		t.Errorf("revoked twice: %v", err)
+	}
+}
+
+// TestRunningRequestsEnd: what revokes a permission also ends the requests that it allowed, on all nodes, and
+// on one that is cut off.
+func TestRunningRequestsEnd(t *testing.T) {
+	deleteKey := func(ctx context.Context, s *bucket.Store, k bucket.Key) error {
+		return s.DeleteKey(ctx, k.ID)
+	}
+	for name, c := range map[string]struct {
+		cutOff bool
+		change func(context.Context, *bucket.Store, bucket.Key) error
+		want   error // nil: the request goes on
+	}{
+		"nothing": {change: func(context.Context, *bucket.Store, bucket.Key) error { return nil }},
+		"another key": {change: func(ctx context.Context, s *bucket.Store, _ bucket.Key) error {
+			_, err := s.Change(ctx, "photos", "other", func(g *bucket.Grant) { g.Read = true })
+			return err
+		}},
+		"rotated, with overlap": {change: func(ctx context.Context, s *bucket.Store, k bucket.Key) error {
+			_, err := s.RotateKey(ctx, k.ID, time.Hour)
+			return err
+		}},
+		"rotated at once": {want: bucket.ErrRevoked,
+			change: func(ctx context.Context, s *bucket.Store, k bucket.Key) error {
+				_, err := s.RotateKey(ctx, k.ID, 0)
+				return err
+			}},
+		"key deleted": {want: bucket.ErrRevoked,
+			change: deleteKey},
+		"grant removed": {want: bucket.ErrRevoked,
+			change: func(ctx context.Context, s *bucket.Store, k bucket.Key) error {
+				_, err := s.Change(ctx, "photos", k.ID, func(g *bucket.Grant) { g.Read = false })
+				return err
+			}},
+		"cut off": {cutOff: true, want: quorum.ErrUnavailable,
+			change: deleteKey},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newTown(t, 15)
+			k := w.key(0, 0)
+			w.must(0, func(ctx context.Context, s *bucket.Store) error {
+				if _, err := s.Create(ctx, "photos", "me"); err != nil {
+					return err
+				}
+				_, err := s.Change(ctx, "photos", k.ID, func(g *bucket.Grant) { g.Read = true })
+				return err
+			})
+			w.run(time.Second)
+			b, err := w.find(2, "photos")
+			if err != nil {
+				t.Fatal(err)
+			}
+			m, over := w.Machines[2], false
+			m.Env.Go("request", func() {
+				err = m.Node.Buckets().Run(m.Env.Background(), bucket.Use{Key: k.ID, Secret: k.Secret,
+					Bucket: b, Allowed: func(b *bucket.Bucket) bool { g, _ := b.Grant(k.ID); return g.Read }},
+					func(ctx context.Context) error { return m.Env.Sleep(ctx, time.Hour) })
+				over = true
+			})
+			w.run(2 * table.LeaseFor)
+			if c.cutOff {
+				w.isolate(2)
+			}
+			w.must(0, func(ctx context.Context, s *bucket.Store) error { return c.change(ctx, s, k) })
+			w.run(table.LeaseFor)
+			if over != (c.want != nil) || !errors.Is(err, c.want) {
+				t.Errorf("the request has ended: %v, with %v; want %v", over, err, c.want)
+			}
+		})
+	}
+}
+
+// TestTokensMax: there are TokensMax tokens at most. A deleted one makes room.
+func TestTokensMax(t *testing.T) {
+	w := newTown(t, 15)
+	create := func(name string) error {
+		return w.on(0, func(ctx context.Context, s *bucket.Store) error {
+			_, _, err := s.CreateToken(ctx, bucket.Token{Name: name, Scope: "read"})
+			return err
+		})
+	}
+	for i := range bucket.TokensMax {
+		if err := create(fmt.Sprint("token ", i)); err != nil {
+			t.Fatalf("token %d: %v", i, err)
+		}
+	}
+	if err := create("another"); !errors.Is(err, bucket.ErrInvalidToken) {
+		t.Errorf("one more than %d: %v", bucket.TokensMax, err)
+	}
+	w.must(0, func(ctx context.Context, s *bucket.Store) error { return s.DeleteToken(ctx, "token 7") })
+	if err := create("another"); err != nil {
+		t.Errorf("in place of a deleted one: %v", err)
+	}
+}
+
+// TestRotationUndoesNoDeletion: a rotation that read the key before it was deleted, and has the later stamp,
+// does not bring it back. An import after the deletion does.
+func TestRotationUndoesNoDeletion(t *testing.T) {
+	w := newTown(t, 16)
+	k := w.key(0, 0)
+	w.run(time.Second)
+	m := w.Machines[0]
+	m.Env.Go("delete", func() {
+		if err := m.Node.Buckets().DeleteKey(m.Env.Background(), k.ID); err != nil {
+			t.Error(err)
+		}
+	})
+	w.run(5 * time.Millisecond)
+	w.must(1, func(ctx context.Context, s *bucket.Store) error {
+		_, err := s.RotateKey(ctx, k.ID, time.Hour) // fails if the two calls did not overlap
+		return err
+	})
+	w.run(time.Second)
+	for i := range 3 {
+		if _, err := w.secrets(i, k.ID); !errors.Is(err, bucket.ErrNoSuchKey) {
+			t.Errorf("node %d, the deleted key: %v", i, err)
+		}
+	}
+	w.must(1, func(ctx context.Context, s *bucket.Store) error {
+		if _, err := s.PutKey(ctx, k); err != nil {
+			return err
+		}
+		_, err := s.RotateKey(ctx, k.ID, time.Hour)
+		return err
+	})
+	w.run(time.Second)
+	if got, err := w.secrets(2, k.ID); err != nil || len(got) != 2 {
+		t.Errorf("after an import and a rotation: %d secrets, %v", len(got), err)
+	}
+}

@@ -1,0 +1,113 @@
+package bucket
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/crdt"
+	"granary/core/lib/hlc"
+)
+
+const (
+	// DefaultMaxRetentionDays is the cluster's maximum retention until an operator sets one: 100 years.
+	DefaultMaxRetentionDays = 36_525
+	// maxRetentionLimit is the highest maximum, 200 years. The compliance clock overflows after 292.
+	maxRetentionLimit = 2 * DefaultMaxRetentionDays
+	// maxRetentionFile holds the cluster's maximum.
+	maxRetentionFile = "object-lock/max-retention-days"
+)
+
+// Errors of maximum retentions.
+var (
+	ErrRetentionTooLong    = errors.New("the retention exceeds the maximum")
+	ErrInvalidMaxRetention = errors.New("invalid maximum retention")
+)
+
+// days returns the length of the default retention, with years of 365 days. It clamps both fields, since
+// those of a backup file may be large enough to overflow.
+func (l ObjectLock) days() int64 {
+	clamp := func(n int) int64 { return int64(min(max(n, 0), maxRetentionLimit+1)) }
+	return 365*clamp(l.Years) + clamp(l.Days)
+}
+
+// ClusterMaxRetention returns the cluster's maximum retention in days, as this node knows it.
+func (s *Store) ClusterMaxRetention() (days int, err error) {
+	raw, err := s.LocalFile(maxRetentionFile)
+	if err == nil && raw != nil {
+		err = codec.Unmarshal(raw, &days)
+	}
+	return cmp.Or(days, DefaultMaxRetentionDays), err
+}
+
+// CheckRetention checks the end of a new retention against the maximums of the bucket and of the cluster.
+//
+// Errors: ErrRetentionTooLong. Cost: no round trip.
+func (s *Store) CheckRetention(b *Bucket, until time.Time) error {
+	const day = int64(24 * time.Hour / time.Second)
+	return s.checkRetentionDays(b, (until.Unix()-s.env.Wall().Unix()+day-1)/day)
+}
+
+func (s *Store) checkRetentionDays(b *Bucket, days int64) error {
+	limit, err := s.ClusterMaxRetention()
+	if err != nil {
+		return err
+	}
+	scope := "this cluster"
+	if 0 < b.MaxRetentionDays && b.MaxRetentionDays < limit {
+		limit, scope = b.MaxRetentionDays, "bucket "+b.Name
+	}
+	if days > int64(limit) {
+		return fmt.Errorf("%w of %s: %d days requested, at most %d", ErrRetentionTooLong, scope, days, limit)
+	}
+	return nil
+}
+
+// CheckMaxRetention validates a new maximum for some buckets; 0 stands for none. It must not be lower than a
+// default retention. Shortening that instead would silently weaken the protection of new versions.
+//
+// Errors: ErrInvalidMaxRetention, ErrRetentionTooLong.
+func CheckMaxRetention(days int, buckets ...Bucket) error {
+	if days < 0 || days > maxRetentionLimit {
+		return fmt.Errorf("%w: %d days, want 0 to %d", ErrInvalidMaxRetention, days, maxRetentionLimit)
+	}
+	for _, b := range buckets {
+		if days > 0 && b.ObjectLock != nil && b.ObjectLock.days() > int64(days) {
+			return fmt.Errorf("%w: bucket %s has a default retention of %d days, more than %d",
+				ErrRetentionTooLong, b.Name, b.ObjectLock.days(), days)
+		}
+	}
+	return nil
+}
+
+// SetMaxRetention sets the maximum retention of a bucket; 0 removes it. Existing retentions are unaffected.
+// Of two concurrent changes one wins. Rounds: 2.
+//
+// Errors: those of CheckMaxRetention; ErrNoSuchBucket; *quorum.Error.
+func (s *Store) SetMaxRetention(ctx context.Context, b Bucket, days int) error {
+	if err := CheckMaxRetention(days, b); err != nil {
+		return err
+	}
+	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
+		delta.MaxRetention = crdt.LWW[int]{Stamp: stamp, Value: days}
+	})
+}
+
+// SetClusterMaxRetention is SetMaxRetention for all buckets; 0 restores DefaultMaxRetentionDays.
+func (s *Store) SetClusterMaxRetention(ctx context.Context, days int) error {
+	all, err := s.All()
+	if err != nil {
+		return err
+	}
+	if err := CheckMaxRetention(days, all...); err != nil {
+		return err
+	}
+	raw, err := codec.Marshal(days)
+	if err != nil {
+		return err
+	}
+	return s.WriteFile(ctx, maxRetentionFile, raw)
+}

@@ -1,0 +1,130 @@
+package bucket_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/store/bucket"
+)
+
+// Every node learns which webhook is told of a bucket, with the secret that signs. Printing it shows none.
+func TestNotification(t *testing.T) {
+	w := newTown(t, 17)
+	photos, err := w.create(0, "photos", "me")
+	if err != nil {
+		t.Fatal(err)
+	}
+	set := func(next *bucket.Notification) (got *bucket.Notification, err error) {
+		err = w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
+			got, err = s.SetNotification(ctx, photos, func(*bucket.Notification) *bucket.Notification {
+				return next
+			})
+			return err
+		})
+		return got, err
+	}
+	for _, bad := range []bucket.Notification{{}, {URL: "ftp://a/"},
+		{URL: "http://a/", Events: []string{"x"}}, {URL: "http://a/", Events: []string{"ObjectCreated"}},
+		{URL: "http://a/", Prefix: strings.Repeat("a", 1025)},
+		{URL: "http://a/", Events: make([]string, 9)}} {
+		if _, err := set(&bad); !errors.Is(err, bucket.ErrInvalidNotification) {
+			t.Errorf("%+v: %v", bad, err)
+		}
+	}
+	n, err := set(&bucket.Notification{URL: "https://a/"})
+	if err != nil || len(n.Secret) < 20 || strings.Contains(fmt.Sprintf("%+v %#v", n, *n), n.Secret) {
+		t.Fatalf("%+v: %v", n, err)
+	}
+	if !n.Wants(bucket.EventPut, "a") || !n.Wants(bucket.EventMarker, "") ||
+		n.Wants(bucket.EventTagging, "a") {
+		t.Errorf("it is about %q", n.Events)
+	}
+	known := func(want string) {
+		t.Helper()
+		w.run(time.Second)
+		err := w.on(1, func(ctx context.Context, s *bucket.Store) error {
+			b, err := s.ByName(ctx, "photos")
+			if got := fmt.Sprint(b.Notification); err == nil && got != want {
+				t.Errorf("another node knows %s, want %s", got, want)
+			}
+			return err
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	}
+	known("https://a/")
+	if _, err := set(nil); err != nil {
+		t.Error(err)
+	}
+	known("<nil>")
+}
+
+func TestWants(t *testing.T) {
+	n := bucket.Notification{Events: []string{"ObjectCreated:*", "ObjectRemoved:Delete"}, Prefix: "in/",
+		Suffix: ".jpg"}
+	for _, c := range []struct {
+		event, key string
+		want       bool
+	}{
+		{bucket.EventPut, "in/a.jpg", true}, {bucket.EventDeleted, "in/a.jpg", true},
+		{bucket.EventMarker, "in/a.jpg", false}, {bucket.EventPut, "a.jpg", false},
+		{bucket.EventPut, "in/a.png", false},
+	} {
+		if n.Wants(c.event, c.key) != c.want {
+			t.Errorf("%s of %s: %v", c.event, c.key, !c.want)
+		}
+	}
+}
+
+// TestNotificationRace: one node names a webhook while another one takes it away. Afterwards changes wait for
+// the webhook if there is one, and only then.
+func TestNotificationRace(t *testing.T) {
+	w := newTown(t, 18)
+	photos, err := w.create(0, "photos", "me")
+	if err != nil {
+		t.Fatal(err)
+	}
+	seen := map[bool]int{}
+	for i := range 40 {
+		errs := w.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
+			var next *bucket.Notification
+			if m := w.Machines[i%2]; s == m.Node.Buckets() {
+				next = &bucket.Notification{URL: "https://a/"}
+				if err := m.Env.Sleep(ctx, time.Duration(i)*10*time.Millisecond); err != nil {
+					return err
+				}
+			}
+			_, err := s.SetNotification(ctx, photos, func(*bucket.Notification) *bucket.Notification {
+				return next
+			})
+			return err
+		})
+		if errors.Join(errs...) != nil { // the register of the name may refuse one of two changes
+			continue
+		}
+		w.run(time.Second)
+		b, err := w.find(0, "photos")
+		if err == nil {
+			err = w.on(0, func(ctx context.Context, s *bucket.Store) error {
+				return s.SetConsumers(ctx, photos, func(now bucket.Consumer) bucket.Consumer {
+					if (now&bucket.Notifier != 0) != (b.Notification != nil) {
+						t.Errorf("round %d: webhook %v, consumers %b", i, b.Notification, now)
+					}
+					return now
+				})
+			})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		seen[b.Notification != nil]++
+	}
+	if len(seen) < 2 {
+		t.Errorf("always the same one wins: %v", seen)
+	}
+}

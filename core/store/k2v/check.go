@@ -1,0 +1,108 @@
+package k2v
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/zeebo/blake3"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/crdt"
+	"granary/core/lib/kv"
+	"granary/core/store/table"
+)
+
+// CheckRecord verifies a record of this package in a store at rest. known is false if it is of another
+// package.
+func CheckRecord(key, value []byte) (known bool, err error) {
+	if bytes.Equal(key, keyClock) {
+		return true, wantLen(value, 8)
+	}
+	if pk, ok := bytes.CutPrefix(key, prefixDirty); ok {
+		return true, errors.Join(wantLen(pk, itemPKLen), wantLen(value, 8))
+	}
+	if pk, ok := bytes.CutPrefix(key, prefixCount); ok {
+		_, err := codec.Load[localCount](value, kindCount)
+		return true, errors.Join(wantLen(pk, itemPKLen), err)
+	}
+	return false, nil
+}
+
+func wantLen(b []byte, n int) error {
+	if len(b) != n {
+		return fmt.Errorf("%d bytes, want %d", len(b), n)
+	}
+	return nil
+}
+
+// Check counts the items of a store at rest again, and calls fault where the node's counts differ.
+func (r *Rows) Check(kvr kv.Reader, fault func(format string, args ...any)) {
+	var pk []byte
+	var sum count
+	counted := 0
+	end := func() {
+		if pk == nil {
+			return
+		}
+		raw := kvr.Get(under(prefixCount, pk))
+		if raw == nil && sum.Known.empty() {
+			return // rows without values are not counted
+		}
+		local, err := codec.Load[localCount](raw, kindCount)
+		switch {
+		case raw == nil:
+			fault("k2v partition key %x: its items were not counted", pk)
+			return
+		case err == nil && (!local.Count.Known.sameItems(sum.Known) || local.Count.Counts != sum.Counts):
+			fault("k2v partition key %x: counted %+v, there are %+v", pk, local.Count.Counts, sum.Counts)
+		case err == nil && local.Count.SortKeyBytes != sum.SortKeyBytes:
+			fault("k2v partition key %x: counted %d bytes of sort keys, there are %d", pk,
+				local.Count.SortKeyBytes, sum.SortKeyBytes)
+		}
+		counted++ // a record that cannot be read has been named
+	}
+	r.items.Each(kvr, func(at table.Address, v itemRow) bool {
+		if !bytes.Equal(pk, at.PK) {
+			end()
+			pk, sum = bytes.Clone(at.PK), count{}
+		}
+		sum.Known = sum.Known.plus(v.State)
+		sum.addItem(at.Sort, v.State, 1)
+		return true
+	})
+	end()
+	records := 0
+	counts := under(prefixCount[:len(prefixCount)-1], []byte{'/' + 1})
+	kvr.Ascend(prefixCount, counts, func(_, raw []byte) bool {
+		local, err := codec.Load[localCount](raw, kindCount)
+		if err != nil || !local.Count.Known.empty() { // else its items rotted, and were nowhere else
+			records++
+		}
+		return true
+	})
+	if records > counted {
+		fault("k2v: %d counts of partition keys without items", records-counted)
+	}
+}
+
+// verifyItem checks an item at rest.
+func verifyItem(_ *table.Reader, at table.Address, r itemRow) error {
+	if sum := blake3.Sum256([]byte(r.PK)); !bytes.HasSuffix(at.PK, sum[:]) && !(r.PK == "" && r.empty()) {
+		return fmt.Errorf("its partition key %.80q is not the one it lies under", r.PK)
+	}
+	last := crdt.Dot{}
+	for i, d := range r.State.Context() {
+		if i > 0 && d.Node <= last.Node {
+			return fmt.Errorf("node %x comes after node %x", d.Node, last.Node)
+		}
+		last = d
+	}
+	for node, v := range r.State.Dots {
+		if v.Time > r.State.Context().At(node) {
+			return fmt.Errorf("a value of node %x at %d, which wrote until %d", node, v.Time,
+				r.State.Context().At(node))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,101 @@
+package k2v
+
+import (
+	"granary/core/lib/codec"
+	"granary/core/lib/crdt"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+
+	"github.com/zeebo/blake3"
+)
+
+var (
+	kindItem  = codec.Register(0x70, 1, "k2v item")
+	kindIndex = codec.Register(0x71, 1, "k2v index")
+	kindCount = codec.Register(0x72, 1, "k2v count")
+)
+
+// itemPKLen is the length of an item's partition key in the table: the bucket's id and a hash of the client's
+// partition key, since the table wants one length.
+const itemPKLen = len(bucket.BucketID{}) + 32
+
+func itemPK(b bucket.BucketID, pk string) []byte {
+	sum := blake3.Sum256([]byte(pk))
+	return append(append(make([]byte, 0, itemPKLen), b[:]...), sum[:]...)
+}
+
+// itemRow is stored under (bucket, partition key), sort key.
+type itemRow struct {
+	PK    string    `cbor:"1,keyasint"` // the client's, for the index
+	State crdt.DVVS `cbor:"2,keyasint"`
+	// Last is the head of the last conditional write. Decided is as in table.Def.
+	Last    table.Head   `cbor:"3,keyasint,omitzero"`
+	Decided table.Ballot `cbor:"4,keyasint,omitzero"`
+}
+
+// Join implements crdt.Lattice.
+func (r itemRow) Join(o itemRow) itemRow {
+	if r.Last.Compare(o.Last) < 0 {
+		r.Last = o.Last
+	}
+	return itemRow{PK: max(r.PK, o.PK), State: r.State.Join(o.State), Last: r.Last,
+		Decided: r.Decided.Higher(o.Decided)}
+}
+
+// decide raises the decided ballot.
+func (r itemRow) decide(b table.Ballot) itemRow {
+	r.Decided = b
+	return r
+}
+
+// live reports whether the row has a value that is no deletion.
+func (r itemRow) live() bool {
+	for _, v := range r.State.Dots {
+		if !v.Deleted {
+			return true
+		}
+	}
+	return false
+}
+
+// empty reports whether the row has no values, and tells only what was decided.
+func (r itemRow) empty() bool {
+	for range r.State.Dots {
+		return false
+	}
+	return true
+}
+
+// Rows are the registered tables of this package.
+type Rows struct {
+	items      *table.Table[itemRow]
+	index      *table.Table[indexRow]
+	writeLocks *bucket.Rows
+	store      *Store // set before the node starts; its hooks count the items
+}
+
+// RegisterTables adds this package's tables to a node's registry.
+func RegisterTables(r *table.Registry, writeLocks *bucket.Rows) *Rows {
+	rows := &Rows{writeLocks: writeLocks}
+	rows.items = table.Register(r, table.Def[itemRow]{ID: table.K2VItem, Name: "k2v item", Kind: kindItem,
+		Version: 1, PKLen: itemPKLen, Join: itemRow.Join, Verify: verifyItem, Data: itemRow.live,
+		Newest: itemRow.newest, Oldest: itemRow.oldest, Above: itemRow.above,
+		Tombstone: func(r itemRow) bool { return !r.live() },
+		Last:      func(r itemRow) table.Head { return r.Last },
+		Decided:   func(r itemRow) table.Ballot { return r.Decided }, Decide: itemRow.decide,
+		Validate: func(tx *table.Tx, at table.Address, _ *itemRow, _ itemRow) error {
+			return writeLocks.Admit(&tx.Reader, bucketOf(at.PK))
+		},
+		OnCollect: rows.onCollect,
+		OnMerge: func(tx *table.Tx, at table.Address, old *itemRow, _, joined itemRow) error {
+			return rows.store.onMerge(tx, at, old, joined)
+		},
+		OnMove: rows.onMove,
+		OnRepair: func(tx *table.Tx, at table.Address, is *itemRow) error {
+			return rows.store.onRepair(tx, at, is)
+		}})
+	rows.index = table.Register(r, table.Def[indexRow]{ID: table.K2VIndex, Name: "k2v index", Kind: kindIndex,
+		Version: 1, PKLen: len(bucket.BucketID{}), Join: indexRow.Join,
+		Newest: indexRow.newest, Tombstone: indexRow.empty, Usage: usageOfIndex})
+	return rows
+}

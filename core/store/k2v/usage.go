@@ -1,0 +1,51 @@
+package k2v
+
+import (
+	"context"
+
+	"granary/core/lib/codec"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/core/store/table/replica"
+)
+
+// valueCharge is what quotas charge for each live value besides its bytes and the keys of its item.
+const valueCharge = 256
+
+// EstimateCharge approximates the bytes that a write adds to the usage of its bucket, if it supersedes
+// nothing. Deletions are free.
+func (w Write) EstimateCharge() int64 {
+	if w.Value.Deleted {
+		return 0
+	}
+	return int64(valueCharge + len(w.PK) + len(w.SK) + len(w.Value.Bytes))
+}
+
+// usageOfIndex returns the usage of a partition key from its encoded index row. It must depend on the row
+// alone, so unlike ReadIndex it cannot prefer the columns of the current replicas.
+func usageOfIndex(pk, row []byte) table.Usage {
+	var index indexRow
+	if codec.Unmarshal(row, &index) != nil {
+		return table.Usage{} // the scrub reports the row
+	}
+	c := index.bestCount(nil)
+	if c.Counts.Entries <= 0 {
+		return table.Usage{}
+	}
+	keys := c.Counts.Entries*int64(len(pk)) + c.SortKeyBytes
+	return table.Usage{Count: c.Counts.Entries, Bytes: c.Counts.Bytes,
+		Metadata: replica.RowCharge(len(pk), len(row)) + keys + c.Counts.Values*valueCharge}
+}
+
+// Usage returns the number of live items in a bucket, the bytes of their values, and the charge for their
+// rows. It reads the index, which follows the items within seconds.
+//
+// Errors: *quorum.Error. Cost: one round, however many items there are.
+func (s *Store) Usage(ctx context.Context, b bucket.BucketID) (table.Usage, error) {
+	all, err := s.tables.Usage(ctx, b[:], "k2v usage of bucket "+b.String(),
+		table.Span{Table: table.K2VIndex})
+	if err != nil {
+		return table.Usage{}, err
+	}
+	return all[0], nil
+}

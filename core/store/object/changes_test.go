@@ -1,0 +1,249 @@
+package object
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/lib/hlc"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+)
+
+// changes returns what a consumer has not taken, in words, and takes it.
+func (n *testNode) changes(c bucket.Consumer) (text string) {
+	n.c.t.Helper()
+	names := map[ChangeKind]string{Created: "put", CreatedInParts: "parts", Deleted: "deleted",
+		MarkerCreated: "marker", VersionDeleted: "gone", Amended: "amended"}
+	n.must(func(ctx context.Context, s *Store) error {
+		page, next, err := s.Changes(ctx, testBucket, c, nil)
+		if err != nil || next != nil {
+			return fmt.Errorf("%d changes, next %x: %w", len(page), next, err)
+		}
+		waiting, err := s.Waiting(ctx, testBucket, c)
+		if err != nil || int(waiting) != len(page) {
+			return fmt.Errorf("%d changes, and %d wait: %w", len(page), waiting, err)
+		}
+		for _, one := range page {
+			text += fmt.Sprintf(" %s %s%s %d", names[one.Kind], one.Key, one.Version, one.Size)
+			if (one.ETag != "") != (one.Size > 0) {
+				n.c.t.Errorf("%+v", one)
+			}
+		}
+		return s.Take(ctx, testBucket, c, page)
+	})
+	return strings.TrimSpace(text)
+}
+
+// TestChanges: a consumer gets each change of a bucket in order, and once it has taken it, no more. Other
+// consumers have a feed of their own, and buckets without consumers have none.
+func TestChanges(t *testing.T) {
+	c := newTestCluster(t, 3, 1<<20)
+	a, b := c.nodes[0], c.nodes[1]
+	a.writes("before", "1")
+	c.setBucket(bucket.Unversioned, bucket.Notifier|bucket.Copier)
+	a.writes("a", "1")
+	b.writes("b", "22")
+	b.writes("a", "333")
+	b.removes("b", "")
+	b.must(func(ctx context.Context, s *Store) error {
+		return s.SetTags(ctx, testBucket, "a", "", "x=y")
+	})
+	want := "put a 1 put b 2 put a 3 deleted b 0 amended a 3"
+	if got := a.changes(bucket.Notifier); got != want {
+		t.Errorf("%s, want %s", got, want)
+	}
+	a.writes("c", "1")
+	if got := b.changes(bucket.Notifier); got != "put c 1" {
+		t.Errorf("later: %s", got)
+	}
+	if got := b.changes(bucket.Copier); got != want+" put c 1" {
+		t.Errorf("the other consumer: %s", got)
+	}
+	c.setBucket(bucket.Unversioned, 0)
+	a.writes("after", "1")
+	if got := a.changes(bucket.Notifier); got != "" {
+		t.Errorf("without consumers: %s", got)
+	}
+}
+
+// TestChangesOfVersions: a change names the version that it made, changed, or deleted.
+func TestChangesOfVersions(t *testing.T) {
+	c := newTestCluster(t, 4, 1<<20)
+	a, b := c.nodes[0], c.nodes[1]
+	a.writes("a", "1") // becomes the null version, which is no change
+	c.setBucket(bucket.Versioned, bucket.Copier)
+	second := a.writes("a", "22")
+	gone := b.removes("a", "").Version
+	b.removes("a", gone)
+	b.removes("a", NullVersion)
+	want := fmt.Sprintf("put a%s 2 marker a%s 0 gone a%[2]s 0 gone anull 0", second, gone)
+	if got := a.changes(bucket.Copier); got != want {
+		t.Errorf("%s, want %s", got, want)
+	}
+}
+
+// TestChangeMissed: a replica that was away learns from the others what was changed, and what was taken.
+func TestChangeMissed(t *testing.T) {
+	c := reclaimCluster(t, 5)
+	c.setBucket(bucket.Unversioned, bucket.Notifier)
+	a, b, away := c.nodes[0], c.nodes[1], c.nodes[2]
+	c.isolate(away)
+	a.writes("a", "1")
+	c.heal()
+	c.run(5 * time.Minute)
+	c.isolate(a)
+	if got := away.changes(bucket.Notifier); got != "put a 1" {
+		t.Errorf("missed by a replica: %s", got)
+	}
+	c.heal()
+	c.run(5 * time.Minute)
+	c.isolate(b)
+	if got := a.changes(bucket.Notifier); got != "" {
+		t.Errorf("taken while a replica was away: %s", got)
+	}
+}
+
+// TestChangesGo: changes wait for their consumer as long as there is one. Nothing is left of those that were
+// taken, nor of those that nobody wants any more.
+func TestChangesGo(t *testing.T) {
+	c := reclaimCluster(t, 6)
+	a := c.nodes[0]
+	rows := func(when string, want int) {
+		t.Helper()
+		a.remove("others") // what is old is looked for only while there is something
+		c.run(20 * time.Minute)
+		for _, n := range c.nodes {
+			n.must(func(context.Context, *Store) error {
+				return n.tables.Local(pkOf(testBucket), func(r *table.Reader) error {
+					prefix := []byte{byte(bucket.Notifier)}
+					if got := len(n.store.rows.changes.Sorts(r, prefix, after(prefix))); got != want {
+						t.Errorf("%s: %d rows at %s, want %d", when, got, n.name, want)
+					}
+					return nil
+				})
+			})
+		}
+	}
+	c.setBucket(bucket.Unversioned, bucket.Notifier)
+	a.writes("a", "1")
+	a.writes("b", "1")
+	c.setBucket(bucket.Unversioned, bucket.Notifier)
+	rows("waiting", 3)
+	if got := a.changes(bucket.Notifier); got != "put a 1 put b 1 deleted others 0" {
+		t.Errorf("%s", got)
+	}
+	rows("taken", 1)
+	c.setBucket(bucket.Unversioned, 0)
+	rows("no consumer", 0)
+}
+
+// TestLastChange: the last change of a key is that of its present state. A plain write may have an older
+// stamp than the conditional write that it replaces, since that has the place of what it replaced itself.
+func TestLastChange(t *testing.T) {
+	c := newTestCluster(t, 7, 1<<20)
+	c.setBucket(bucket.Unversioned, bucket.Notifier)
+	first := version{ID: VersionID{1}, Stamp: 10, State: complete}
+	second := version{ID: VersionID{2}, Stamp: 30, State: complete, Chain: table.Chain{
+		Root: table.Ballot{Stamp: first.Stamp, ID: first.ID}}}
+	third := version{ID: VersionID{3}, Stamp: 20, State: complete, Multipart: true}
+	for _, n := range c.nodes[:2] {
+		for _, v := range []version{first, second, third} {
+			n.merge("a", v, nil)
+		}
+	}
+	if got := c.nodes[0].changes(bucket.Notifier); !strings.HasPrefix(got, "put a 0 put a 0 parts a 0") {
+		t.Errorf("%s", got)
+	}
+}
+
+// feed returns the changes that the notifier has not taken.
+func (n *testNode) feed() (page []Change) {
+	n.c.t.Helper()
+	n.must(func(ctx context.Context, s *Store) (err error) {
+		page, _, err = s.Changes(ctx, testBucket, bucket.Notifier, nil)
+		return err
+	})
+	return page
+}
+
+// TestSequenceIgnoresArrivalOrder: replicas receive the states of a key in different orders. Sorted by their
+// sequence, the changes still have the order of the states, and no change has two places.
+func TestSequenceIgnoresArrivalOrder(t *testing.T) {
+	c := newTestCluster(t, 8, 1<<20)
+	c.setBucket(bucket.Unversioned, bucket.Notifier)
+	states := []version{{ID: VersionID{1}, Stamp: 10},
+		{ID: VersionID{2}, Stamp: 50, Chain: table.Chain{Root: table.Ballot{Stamp: 10, ID: VersionID{1}}}},
+		{ID: VersionID{3}, Stamp: 20}, {ID: VersionID{4}, Stamp: 30}}
+	for i, arrivals := range [][]int{{0, 1, 2}, {0, 2, 3, 1}, {3, 2, 1, 0}} {
+		for _, n := range arrivals {
+			v := states[n]
+			v.State, v.ETag = complete, newETag(fmt.Sprint("state", n))
+			c.nodes[i].merge("a", v, nil)
+		}
+	}
+	c.run(5 * time.Minute)
+	page := c.nodes[0].feed()
+	slices.SortFunc(page, func(a, b Change) int { return bytes.Compare(a.Sequence, b.Sequence) })
+	var got []string
+	for _, one := range slices.CompactFunc(page, func(a, b Change) bool {
+		return bytes.Equal(a.Sequence, b.Sequence)
+	}) {
+		got = append(got, one.ETag)
+	}
+	if want := []string{"state0", "state1", "state2", "state3"}; !slices.Equal(got, want) {
+		t.Errorf("changes by sequence: %q, want %q", got, want)
+	}
+}
+
+// TestRetractedVersion: a retry gives a version another id. The first id vanishes from the feed. If the
+// consumer has begun to publish it, before the retry or after, the feed reports its deletion instead.
+func TestRetractedVersion(t *testing.T) {
+	for _, published := range []string{"never", "before the retry", "after the retry"} {
+		c := newTestCluster(t, 9, 1<<20)
+		c.setBucket(bucket.Versioned, bucket.Notifier)
+		a, tried := c.nodes[0], &restamped{}
+		attempt := func() (name string) {
+			a.must(func(ctx context.Context, s *Store) error {
+				_, err := s.tables.WriteOne(ctx, table.Write{PK: pkOf(testBucket), Items: []table.Item{{
+					Voted: func(stamp hlc.Stamp) ([]table.Row, error) {
+						v := version{ID: VersionID{1}, Stamp: stamp, State: marker, Kept: bucket.Versioned}
+						name = v.name()
+						return tried.rows(s, "a", v)
+					}}}})
+				return err
+			})
+			return name
+		}
+		first := attempt()
+		page := a.feed()
+		publish := func(when string) {
+			if when == published {
+				a.must(func(ctx context.Context, s *Store) error {
+					return s.MarkPublished(ctx, testBucket, bucket.Notifier, page)
+				})
+			}
+		}
+		publish("before the retry")
+		second := attempt()
+		publish("after the retry")
+		want := map[string]ChangeKind{second: MarkerCreated}
+		if published != "never" {
+			want[first] = VersionDeleted
+		}
+		got := map[string]ChangeKind{}
+		for _, one := range a.feed() {
+			if got[one.Version] = one.Kind; bytes.Compare(one.Sequence, page[0].Sequence) <= 0 {
+				t.Errorf("published %s: %+v does not follow the first attempt", published, one)
+			}
+		}
+		if !maps.Equal(got, want) {
+			t.Errorf("published %s: the feed has %v, want %v", published, got, want)
+		}
+	}
+}

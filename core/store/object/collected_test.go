@@ -1,0 +1,212 @@
+package object
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+	"granary/core/store/table"
+	"granary/core/store/table/replica"
+)
+
+// remove deletes an object.
+func (n *testNode) remove(k Key) {
+	n.c.t.Helper()
+	n.must(func(ctx context.Context, s *Store) error { return s.Delete(ctx, testBucket, k) })
+}
+
+// now is a node's time.
+func (n *testNode) now() (stamp hlc.Stamp) {
+	n.c.t.Helper()
+	n.must(func(ctx context.Context, s *Store) (err error) { stamp, err = s.clock.Now(ctx); return err })
+	return stamp
+}
+
+// gcState is that of a node for the bucket.
+func (n *testNode) gcState() (gc replica.GCState) {
+	n.c.t.Helper()
+	n.must(func(context.Context, *Store) error {
+		return n.tables.Local(pkOf(testBucket), func(r *table.Reader) (err error) {
+			gc, err = r.GCState()
+			return err
+		})
+	})
+	return gc
+}
+
+// collected waits until no node has a row of any of these keys.
+func (c *testCluster) collected(keys ...Key) {
+	c.t.Helper()
+	for end := c.s.Now() + 10*time.Minute; ; c.run(10 * time.Second) {
+		left := 0
+		for _, n := range c.nodes {
+			rows := n.rows()
+			for _, k := range keys {
+				if _, ok := rows.objects[string(k)]; ok {
+					left++
+				}
+			}
+		}
+		if left == 0 {
+			return
+		}
+		if c.s.Now() > end {
+			c.t.Fatalf("%d rows of %q are left", left, keys)
+		}
+	}
+}
+
+// TestTombstonesGo: the tombstones of deleted objects go, also of keys that never were, with what the objects
+// had, and nothing else does. The keys can be written again.
+func TestTombstonesGo(t *testing.T) {
+	c := reclaimCluster(t, 41)
+	a := c.nodes[0]
+	big, small := content(1, 50*kib), []byte("small")
+	a.must(func(ctx context.Context, s *Store) error {
+		var errs []error
+		for i, k := range []Key{"big", "small", "stays"} {
+			_, err := put(ctx, s, k, [][]byte{big, small, big}[i])
+			errs = append(errs, err)
+		}
+		return errors.Join(errs...)
+	})
+	for _, k := range []Key{"big", "small", "never"} {
+		a.remove(k)
+	}
+	c.collected("big", "small", "never")
+	c.nodes[1].absent("big")
+	c.nodes[2].wants("stays", big)
+	c.settle()
+	c.clean()
+	if n := a.references(); n != 4 {
+		t.Errorf("%d references of one object, want 4", n)
+	}
+	a.must(func(ctx context.Context, s *Store) error {
+		_, err := put(ctx, s, "big", small)
+		return errors.Join(err, s.tables.CheckDigests())
+	})
+	c.nodes[1].wants("big", small)
+	c.run(5 * time.Minute)
+	c.nodes[2].wants("big", small)
+	c.lingering()
+}
+
+// TestUploadBesideGarbageCollection: an upload takes a little less than it may, and is committed while
+// tombstones go.
+func TestUploadBesideGarbageCollection(t *testing.T) {
+	c := reclaimCluster(t, 42)
+	a := c.nodes[0]
+	data := content(2, 50*kib)
+	a.remove("gone")
+	c.run(60 * time.Second)
+	goOn, wait := a.startPut("k", data)
+	c.run(50 * time.Second)
+	goOn()
+	if err := wait(); err != nil {
+		t.Fatal(err)
+	}
+	c.collected("gone")
+	c.nodes[1].wants("k", data)
+}
+
+// copyOf is what a node has of an object, with its content, as a message has it that is long on its way.
+func (n *testNode) copyOf(k Key) (rows []table.Row) {
+	n.c.t.Helper()
+	take := func(row table.Row) {
+		row.Sort, row.Value = bytes.Clone(row.Sort), bytes.Clone(row.Value)
+		rows = append(rows, row)
+	}
+	n.must(func(_ context.Context, s *Store) error {
+		return n.tables.Local(pkOf(testBucket), func(r *table.Reader) error {
+			o, ok, err := s.rows.objects.Get(r, []byte(k))
+			if !ok || err != nil {
+				return errors.Join(err, errors.New("no story: it is not there"))
+			}
+			if _, err = s.rows.contentOf(r, []byte(k), o.Winner, take); err != nil {
+				return err
+			}
+			row, _, err := s.rows.objects.GetRow(r, []byte(k))
+			take(row)
+			return err
+		})
+	})
+	return rows
+}
+
+// comes brings rows to a node, which may refuse them.
+func (n *testNode) comes(from table.Origin, rows []table.Row) {
+	n.c.t.Helper()
+	err := n.do(func(ctx context.Context, _ *Store) error {
+		return n.tables.Change(ctx, func(open func([]byte) *table.Tx) error {
+			_, err := open(pkOf(testBucket)).Offer(from, rows)
+			return err
+		})
+	})
+	if err != nil {
+		n.c.t.Log(err)
+	}
+}
+
+// TestLateCopy: an object is deleted, and its tombstone collected. Then comes a late copy of it, as a store
+// has it that was set back; also while an upload of the key is in progress.
+func TestLateCopy(t *testing.T) {
+	c := reclaimCluster(t, 45)
+	a, b := c.nodes[0], c.nodes[1]
+	a.must(func(ctx context.Context, s *Store) error {
+		_, err := put(ctx, s, "k", []byte("old"))
+		return err
+	})
+	c.run(time.Second)
+	late := b.copyOf("k")
+	a.remove("k")
+	c.collected("k")
+	for range 2 {
+		b.comes(table.Unsynced, late)
+		c.run(time.Minute)
+		for _, n := range c.nodes {
+			n.absent("k")
+		}
+		c.lingering()
+		a.startPut("k", content(2, 50*kib))
+	}
+}
+
+// TestContentOfWhatIsGone: a read meets an object, and its repair comes to replicas that have forgotten its
+// deletion since. It does not bring the content there by itself.
+func TestContentOfWhatIsGone(t *testing.T) {
+	c := reclaimCluster(t, 48)
+	a, b := c.nodes[0], c.nodes[1]
+	a.must(func(ctx context.Context, s *Store) error {
+		_, err := put(ctx, s, "k", []byte("old"))
+		return err
+	})
+	late := a.copyOf("k")
+	a.remove("k")
+	c.collected("k")
+	for _, n := range c.nodes { // no comparisons from here on
+		n.crash()
+		n.boot()
+	}
+	a.must(func(ctx context.Context, s *Store) error { // as it was when it was read
+		return a.local.Update(ctx, func(w kv.Writer) error {
+			kv.DeleteRange(w, []byte("\x01table/gc/"), []byte("\x01table/gc0"))
+			return nil
+		})
+	})
+	a.comes(table.AntiEntropy, late)
+	err := a.do(func(ctx context.Context, s *Store) error {
+		_, err := get(ctx, s, "k")
+		return err
+	})
+	if err != nil {
+		t.Error(err)
+	}
+	c.run(time.Minute)
+	if rows := b.rows(); len(rows.payloads) > 0 {
+		t.Errorf("the content alone was brought: %v", rows.payloads)
+	}
+}

@@ -1,0 +1,292 @@
+package object
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/layout"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/netsim"
+	"granary/sim/sched"
+)
+
+// locked stores an object with a lock, and returns the name of its version.
+func (n *testNode) locked(k Key, data string, l Lock) (version string) {
+	n.c.t.Helper()
+	n.must(func(ctx context.Context, s *Store) error {
+		i, err := put(WithLock(ctx, l), s, k, []byte(data))
+		version = i.VersionName
+		return err
+	})
+	return version
+}
+
+// in is a retention that ends after d.
+func (n *testNode) in(mode bucket.RetentionMode, d time.Duration) Lock {
+	return Lock{Mode: mode, Until: n.env.Wall().Add(d).UnixMilli()}
+}
+
+// retains changes the retention of a version.
+func (n *testNode) retains(k Key, version string, l Lock, bypass bool) error {
+	return n.do(func(ctx context.Context, s *Store) error {
+		return s.SetRetention(ctx, testBucket, k, version, l, bypass)
+	})
+}
+
+func (n *testNode) holds(k Key, version string, on bool) error {
+	return n.do(func(ctx context.Context, s *Store) error {
+		return s.SetHold(ctx, testBucket, k, version, on)
+	})
+}
+
+// deletes tries to delete a version.
+func (n *testNode) deletes(k Key, version string, bypass bool) error {
+	return n.do(func(ctx context.Context, s *Store) error {
+		return s.Remove(ctx, testBucket, []Removal{{k, version, bypass}})[0].Err
+	})
+}
+
+// refused expects that a lock was in the way.
+func (c *testCluster) refused(what string, err error) {
+	c.t.Helper()
+	if !errors.Is(err, ErrLocked) {
+		c.t.Errorf("%s: %v, want %v", what, err, ErrLocked)
+	}
+}
+
+func (c *testCluster) allowed(what string, err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Errorf("%s: %v", what, err)
+	}
+}
+
+func newLockedBucket(t *testing.T, seed uint64) (c *testCluster, a, b *testNode) {
+	t.Helper()
+	c = newTestCluster(t, seed, 16*kib)
+	c.setVersioning(bucket.Versioned)
+	return c, c.nodes[0], c.nodes[1]
+}
+
+// TestRetention: nobody deletes a version before its date, nor makes a retention in compliance mode shorter.
+// One in governance mode needs the bypass. Everything else goes on: newer versions, and delete markers.
+func TestRetention(t *testing.T) {
+	for _, data := range []string{"small", string(content(1, 50*kib))} {
+		c, a, b := newLockedBucket(t, 31)
+		hour := a.in(bucket.Compliance, time.Hour)
+		v := a.locked("k", data, hour)
+		g := a.locked("g", data, a.in(bucket.Governance, time.Hour))
+		c.refused("deletion", b.deletes("k", v, false))
+		c.refused("deletion with bypass", b.deletes("k", v, true))
+		c.refused("a shorter retention", b.retains("k", v, b.in(bucket.Compliance, time.Minute), true))
+		c.refused("a weaker retention", b.retains("k", v, b.in(bucket.Governance, 2*time.Hour), true))
+		c.refused("no retention", b.retains("k", v, Lock{}, true))
+		c.refused("deletion without bypass", b.deletes("g", g, false))
+		c.refused("a shorter retention", b.retains("g", g, b.in(bucket.Governance, time.Minute), false))
+		b.removes("k", "")
+		a.writes("k", "newer")
+		a.expect("k", v, data, "", "newer")
+		c.allowed("deletion with bypass", b.deletes("g", g, true))
+		c.allowed("a longer retention", b.retains("k", v, b.in(bucket.Compliance, 2*time.Hour), false))
+		c.run(time.Hour + time.Minute)
+		c.refused("deletion before the later date", a.deletes("k", v, false))
+		c.run(time.Hour)
+		c.allowed("deletion afterwards", a.deletes("k", v, false))
+		b.expect("k", v, "-", "", "newer")
+		b.expect("g", g, "-")
+		c.lingering()
+		c.quiet()
+	}
+}
+
+// TestLegalHold: a version on hold stays, whatever its retention says. The object from before there were
+// versions can be held, too.
+func TestLegalHold(t *testing.T) {
+	c := newTestCluster(t, 32, 0)
+	a, b := c.nodes[0], c.nodes[1]
+	a.writes("old", "from before")
+	c.setVersioning(bucket.Versioned)
+	v := a.locked("k", "held", Lock{Hold: true})
+	c.allowed("hold", b.holds("old", "", true))
+	a.writes("old", "newer")
+	c.refused("deletion", b.deletes("k", v, true))
+	c.refused("deletion of the null version", b.deletes("old", NullVersion, true))
+	a.expect("old", NullVersion, "from before", "", "newer")
+	info := Info{}
+	a.must(func(ctx context.Context, s *Store) (err error) {
+		info, err = s.Head(ctx, testBucket, "k", "")
+		return err
+	})
+	if !info.Lock.Hold {
+		t.Errorf("the object does not show its hold: %+v", info)
+	}
+	c.allowed("end of a hold", a.holds("k", v, false))
+	c.allowed("end of a hold", a.holds("old", NullVersion, false))
+	c.allowed("deletion", b.deletes("k", v, false))
+	c.allowed("deletion", b.deletes("old", NullVersion, false))
+	a.expect("k", v, "-")
+	a.expect("old", NullVersion, "-", "", "newer")
+	c.lingering()
+	c.quiet()
+}
+
+// TestLockOfCopies: a copy of a locked version has the lock that its writer asks for, and no other.
+func TestLockOfCopies(t *testing.T) {
+	c, a, _ := newLockedBucket(t, 33)
+	a.locked("k", "locked", Lock{Hold: true})
+	src := CopySource{Bucket: testBucket, Key: "k", Check: func(Info) error { return nil }}
+	a.must(func(ctx context.Context, s *Store) error {
+		i, err := s.Copy(ctx, testBucket, "free", src, nil)
+		if err == nil && i.Lock != (Lock{}) {
+			err = fmt.Errorf("a copy is locked: %+v", i.Lock)
+		}
+		return err
+	})
+	c.quiet()
+}
+
+// TestLockOfUploads: an upload remembers the lock of the object that it becomes.
+func TestLockOfUploads(t *testing.T) {
+	for _, mutant := range sched.Variants("lock: an upload forgets its lock") {
+		c := newClusterOf(t, 36, 0, flat(), table.GC{}, mutant)
+		c.setVersioning(bucket.Versioned)
+		a, b := c.nodes[0], c.nodes[1]
+		var up UploadID
+		a.must(func(ctx context.Context, s *Store) (err error) {
+			ctx = WithLock(ctx, a.in(bucket.Compliance, time.Hour))
+			if up, err = s.CreateUpload(ctx, testBucket, "up", nil, "", "", nil); err != nil {
+				return err
+			}
+			_, err = s.PutPart(ctx, testBucket, "up", up, 1, 4, newBody([]byte("part")))
+			return err
+		})
+		var v string
+		b.must(func(ctx context.Context, s *Store) error {
+			i, err := s.Complete(ctx, testBucket, "up", up, CompleteOptions{
+				Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
+				Combine: func(UploadInfo, []PartInfo) (Sums, error) { return Sums{ETag: "whole"}, nil }})
+			v = i.VersionName
+			return err
+		})
+		if err := b.deletes("up", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
+			t.Errorf("deletion of an uploaded version: %v, mutant %q", err, mutant)
+		}
+		c.quiet()
+	}
+}
+
+// TestLockAndClocks: wall clocks that jump ahead shorten nothing, at one node or at all.
+func TestLockAndClocks(t *testing.T) {
+	for _, mutant := range sched.Variants("lock: the wall clock alone") {
+		c := newClusterOf(t, 34, 0, flat(), table.GC{}, mutant)
+		c.setVersioning(bucket.Versioned)
+		a, b := c.nodes[0], c.nodes[1]
+		v := a.locked("k", "locked", a.in(bucket.Compliance, time.Hour))
+		for _, n := range c.nodes {
+			n.env.SetWallOffset(50 * time.Second)
+			c.refused("deletion where the clock jumped", n.deletes("k", v, true))
+		}
+		c.run(time.Hour - 40*time.Second) // by the wall clocks it is over
+		if err := b.deletes("k", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
+			t.Errorf("deletion where all clocks jumped: %v, mutant %q", err, mutant)
+		}
+		if mutant != "" {
+			continue
+		}
+		a.expect("k", v, "locked")
+		c.run(time.Minute)
+		c.allowed("deletion afterwards", a.deletes("k", v, false))
+		c.quiet()
+	}
+}
+
+// wrongGateway is a cluster of three replicas and a fourth node, all of whose clocks are wrong.
+func wrongGateway(t *testing.T, mutants ...string) (c *testCluster, gateway *testNode, version string) {
+	t.Helper()
+	topology := netsim.Regular("gateway", 4, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{})
+	c = newClusterOf(t, 35, 0, topology, table.GC{}, mutants...)
+	c.view.Live = []layout.Set{layout.Majority(1, c.view.Live[0].Nodes[:3])}
+	c.setVersioning(bucket.Versioned)
+	for _, n := range c.nodes {
+		if !slices.Contains(c.view.Live[0].Nodes, n.id) {
+			gateway = n
+		}
+	}
+	for _, n := range c.nodes {
+		if n != gateway {
+			version = n.locked("k", "locked", n.in(bucket.Compliance, 40*time.Second))
+			break
+		}
+	}
+	gateway.env.SetWallOffset(50 * time.Second)
+	gateway.ahead = time.Hour
+	return c, gateway, version
+}
+
+// TestReplicasRefuse: replicas refuse a deletion by their own clocks, whatever the coordinator's say.
+func TestReplicasRefuse(t *testing.T) {
+	for _, mutant := range sched.Variants("lock: no check at the replica") {
+		_, gateway, v := wrongGateway(t, mutant)
+		if err := gateway.deletes("k", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
+			t.Errorf("deletion by a node whose clocks are wrong: %v, mutant %q", err, mutant)
+		}
+		if mutant == "" {
+			gateway.expect("k", v, "locked")
+		}
+	}
+}
+
+// TestLateRows: no write from before a lock replaces the version, nor the news that it moved.
+func TestLateRows(t *testing.T) {
+	held := version{ID: VersionID{1}, Stamp: 10, State: complete, Kept: bucket.Suspended, Guarded: true,
+		Lock: Lock{Hold: true}, Amended: table.Head{Stamp: 20, ID: VersionID{9},
+			Chain: table.Chain{Root: table.Ballot{Stamp: 10, ID: VersionID{1}}}}}
+	for _, late := range []version{
+		{ID: VersionID{2}, Stamp: 15, State: complete, Kept: bucket.Suspended},
+		{ID: VersionID{1}, Stamp: 10, State: moved, Amended: table.Head{Stamp: 30, ID: VersionID{1}}},
+	} {
+		a, b := objectRow{Winner: held}, objectRow{Winner: late}
+		if !a.joinVersion(b).Winner.Lock.Hold || !b.joinVersion(a).Winner.Lock.Hold {
+			t.Errorf("a late row replaces a version on hold: %+v", late)
+		}
+	}
+}
+
+// TestHoldAgainstDelete: of a hold and a deletion at the same time, one is first, and the other hears of it.
+func TestHoldAgainstDelete(t *testing.T) {
+	held := 0
+	for seed := range uint64(12) {
+		c, a, b := newLockedBucket(t, 40+seed)
+		v := a.writes("k", "data")
+		a.writes("k", "newer")
+		var hold, deletion error
+		c.together(
+			func(ctx context.Context, s *Store) error {
+				_ = s.env.Sleep(ctx, time.Duration(seed%4)*2*roundTrip)
+				hold = s.SetHold(ctx, testBucket, "k", v, true)
+				return nil
+			},
+			func(ctx context.Context, s *Store) error {
+				_ = s.env.Sleep(ctx, time.Duration(seed/4)*roundTrip)
+				deletion = s.Remove(ctx, testBucket, []Removal{{"k", v, true}})[0].Err
+				return nil
+			})
+		switch {
+		case hold == nil && errors.Is(deletion, ErrLocked):
+			held++
+			b.expect("k", v, "data")
+		case errors.Is(hold, ErrNoSuchVersion) && deletion == nil:
+			b.expect("k", v, "-")
+		default:
+			t.Errorf("seed %d: hold: %v, deletion: %v", seed, hold, deletion)
+		}
+	}
+	if held == 0 || held == 12 {
+		t.Errorf("the hold was first in %d of 12 races: they test nothing", held)
+	}
+}

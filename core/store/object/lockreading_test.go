@@ -1,0 +1,48 @@
+package object
+
+import (
+	"context"
+	"math"
+	"testing"
+	"time"
+
+	"granary/core/store/bucket"
+)
+
+// TestOverflowedReading checks that the date alone ends a retention that was stored with an overflowed
+// reading of the compliance clock, and that an extension gives it a valid reading.
+func TestOverflowedReading(t *testing.T) {
+	c, a, b := newLockedBucket(t, 36)
+	names := map[Key]string{}
+	for _, k := range []Key{"unchanged", "extended"} {
+		lock := a.in(bucket.Compliance, time.Minute)
+		names[k] = a.locked(k, "data", Lock{})
+		lock.Reading = math.MaxInt64
+		a.must(func(ctx context.Context, s *Store) error {
+			return s.changeLock(ctx, testBucket, k, names[k], func(v *version) { v.Lock = lock })
+		})
+		c.refused("deletion before the date", b.deletes(k, names[k], true))
+	}
+	c.allowed("extension", b.retains("extended", names["extended"], b.in(bucket.Compliance, 2*time.Minute),
+		false))
+	c.run(90 * time.Second)
+	c.allowed("deletion after the date", b.deletes("unchanged", names["unchanged"], false))
+	for _, n := range c.nodes {
+		n.env.SetWallOffset(50 * time.Second)
+	}
+	c.refused("deletion after the wall clocks jumped", b.deletes("extended", names["extended"], false))
+	c.run(time.Minute)
+	c.allowed("deletion after the later date", b.deletes("extended", names["extended"], false))
+}
+
+// TestDistantRetention checks that a date beyond the range of the compliance clock is not mistaken for an
+// overflowed reading: no wall clock can end such a retention.
+func TestDistantRetention(t *testing.T) {
+	_, a, _ := newLockedBucket(t, 37)
+	date := a.env.Wall().AddDate(1000, 0, 0)
+	lock := Lock{Mode: bucket.Compliance, Until: date.UnixMilli()}
+	a.must(func(_ context.Context, s *Store) error { return s.measure(&lock) })
+	if !lock.retains(moment{wall: date.Add(time.Hour), compliance: time.Hour}) {
+		t.Errorf("the wall clock alone ends %+v", lock)
+	}
+}

@@ -1,0 +1,50 @@
+package object
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"granary/core/cluster/quorum"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+)
+
+// TestRefusedCompletion: an abort overtakes a completion at two replicas, and the third stores the object. So
+// the completion may become visible, and its error must say so.
+func TestRefusedCompletion(t *testing.T) {
+	c := newTestCluster(t, 70, 0)
+	u := c.upload("k")
+	refs := u.parts([]byte("part"))
+	c.run(time.Second)
+	a := c.nodes[0]
+	var result error
+	a.env.Go("complete", func() { _, result = u.complete(a.env.Background(), a.store, refs...) })
+	c.run(roundTrip) // the upload was read
+	for _, n := range c.nodes[1:] {
+		n.must(func(ctx context.Context, s *Store) error {
+			row, err := s.rows.uploads.Row(uploadSort("k", u.id), uploadRow{State: uploadAborted, Ended: 1})
+			return errors.Join(err, n.tables.Apply(ctx, pkOf(testBucket), []table.Row{row}))
+		})
+	}
+	c.run(time.Second)
+	a.expect("k", "", "part")
+	if !errors.Is(result, quorum.ErrUnknown) {
+		t.Errorf("the object is visible, but the error is %v", result)
+	}
+}
+
+// TestReplannedWrite: some replicas refuse a write because the versioning has changed, and others may store
+// it. If the second attempt fails, even before it sends anything, the outcome is unknown.
+func TestReplannedWrite(t *testing.T) {
+	err := planned(context.Background(), func(as bucket.Versioning) error {
+		if as == bucket.Unversioned {
+			return &table.Refusal{Code: "bucket-versioning-" + bucket.Versioned.String()}
+		}
+		return &quorum.Error{Op: "write"}
+	})
+	if !errors.Is(err, quorum.ErrUnknown) {
+		t.Errorf("%v, want %v", err, quorum.ErrUnknown)
+	}
+}

@@ -1,0 +1,122 @@
+package object
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+)
+
+// Put stores an object once body has ended with io.EOF and its Sums are in order; size is -1 when unknown.
+//
+// Round trips after the last byte: 1 for up to InlineMax bytes, else 2, or about 1 with a speculative commit.
+// Errors: ErrBadKey, ErrTooLarge, what body returned, *quorum.Error. Nothing became visible then, unless the
+// error is quorum.ErrUnknown.
+func (s *Store) Put(ctx context.Context, b bucket.BucketID, k Key, headers []Header, size int64,
+	body Body) (Info, error) {
+	if err := CheckKey(k); err != nil {
+		return Info{}, err
+	}
+	if size > PutMax {
+		return Info{}, fmt.Errorf("object of %d bytes: %w: at most %d in one request, use a multipart upload",
+			size, ErrTooLarge, int64(PutMax))
+	}
+	v := version{ID: s.newID(), State: complete, Headers: headers}
+	if size >= 0 && size <= InlineMax {
+		data, err := readSmall(body, int(size))
+		if err != nil {
+			return Info{}, err
+		}
+		return s.putInline(ctx, b, k, v, data, body)
+	}
+	first, eof, err := s.blocks.Fill(ctx, body, s.room(body.SSEC()))
+	if err != nil {
+		return Info{}, err
+	}
+	if eof && len(first.Data) <= InlineMax {
+		data := bytes.Clone(first.Data)
+		first.Release()
+		if err := announced(size, int64(len(data))); err != nil {
+			return Info{}, err
+		}
+		return s.putInline(ctx, b, k, v, data, body)
+	}
+	return s.putBlocks(ctx, b, k, v, first, eof, size, body)
+}
+
+// readSmall reads a body of size bytes, and its end. It takes at most four times the memory of what has
+// arrived, or smallMin.
+func readSmall(body io.Reader, size int) ([]byte, error) {
+	const smallMin = 8 << 10
+	data := make([]byte, min(size+1, smallMin))
+	n := 0
+	for n <= size {
+		if n == len(data) {
+			data = append(make([]byte, 0, min(size+1, 4*n)), data...)
+			data = data[:cap(data)]
+		}
+		m, err := body.Read(data[n:])
+		n += m
+		if err == io.EOF {
+			return data[:n:n], announced(int64(size), int64(n))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return nil, fmt.Errorf("body longer than the %d bytes announced: %w", size, ErrTooLarge)
+}
+
+func (s *Store) putInline(ctx context.Context, b bucket.BucketID, k Key, v version, data []byte,
+	body Body) (Info, error) {
+	sums, err := body.Sums()
+	if err != nil {
+		return Info{}, err
+	}
+	v.ETag, v.Checksums, v.Size, v.Inline = newETag(sums.ETag), sums.Checksums, int64(len(data)), true
+	key := body.SSEC()
+	if v.EncryptedSums, err = encryptSums(key, v.subject(b, k), sums.Checksums); err != nil {
+		return Info{}, err
+	}
+	data = s.encrypt(key, v.partSubject(b, k, place{owner: block.Owner(v.ID)}), 0, data)
+	payload, err := s.rows.contents.Row(contentSort([]byte(k), block.Owner(v.ID), 0), contentRow{Data: data})
+	if err != nil {
+		return Info{}, err
+	}
+	return s.commit(ctx, b, k, v, []table.Row{payload}, nil)
+}
+
+func (s *Store) putBlocks(ctx context.Context, b bucket.BucketID, k Key, v version, first *block.Buffer,
+	eof bool, size int64, body Body) (Info, error) {
+	// Each attempt refers to blocks by its own id: two uploads of the same bytes do not lose them together.
+	ref := block.Ref{Owner: block.Owner(v.ID), Key: string(k)}
+	key := body.SSEC()
+	g, err := s.newUploadWriter(ctx, b, ref, key)
+	if err != nil {
+		first.Release()
+		return Info{}, err
+	}
+	defer g.abandon()
+	if err := g.read(ctx, body, first, eof); err != nil {
+		return Info{}, err
+	}
+	sums, err := body.Sums()
+	if err != nil {
+		return Info{}, err
+	}
+	v.ETag, v.Checksums, v.Size = newETag(sums.ETag), sums.Checksums, g.size
+	v.BlockSize, v.Began, v.tried = g.room, g.began, &restamped{}
+	if v.EncryptedSums, err = encryptSums(key, v.subject(b, k), sums.Checksums); err != nil {
+		return Info{}, err
+	}
+	var info Info
+	err = g.finish(ctx, size, func(with []table.Row, ahead *table.Speculative) (err error) {
+		info, err = s.commit(ctx, b, k, v, with, ahead)
+		return err
+	})
+	return info, err
+}

@@ -1,0 +1,233 @@
+package object
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"testing"
+	"time"
+
+	"granary/core/rt"
+	"granary/core/s3/ssec"
+	"granary/core/store/block"
+	"granary/core/store/table"
+	"granary/sim/check"
+)
+
+// quick has times of garbage collection that a test can wait for.
+func quick() table.GC {
+	return table.GC{WriteMax: time.Minute, ReadMax: time.Minute, Every: 15 * time.Second}
+}
+
+// reclaimCluster is a cluster whose jobs run, with protocol steps to break.
+func reclaimCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
+	t.Helper()
+	return reclaimBlocks(t, seed, 16*kib, mutants...)
+}
+
+func reclaimBlocks(t *testing.T, seed uint64, blockSize int64, mutants ...string) *testCluster {
+	t.Helper()
+	c := newClusterOf(t, seed, blockSize, flat(), quick(), mutants...)
+	for _, n := range c.nodes {
+		n.start()
+	}
+	return c
+}
+
+// start starts the jobs of a node.
+func (n *testNode) start() {
+	n.tables.Start()
+	n.store.Start()
+}
+
+// settle waits until everything is free that can be: for GC rounds, and until all references are looked up.
+func (c *testCluster) settle() {
+	c.t.Helper()
+	c.run(20 * time.Minute)
+}
+
+// leaks is what check.Leaks says of the cluster, all of whose nodes hold everything.
+func (c *testCluster) leaks() []check.Violation {
+	c.t.Helper()
+	var all []check.Holding
+	for _, n := range c.nodes {
+		h := check.Holding{Node: n.name, Refs: map[check.Claim]bool{},
+			Mine: func(block.Hash) bool { return true }}
+		n.must(func(ctx context.Context, s *Store) error {
+			mine, err := s.Holdings()
+			h.Needs, h.Loose = mine.Needs, mine.Loose
+			for from, more := []byte(nil), true; more && err == nil; more = from != nil {
+				var page []block.Reference
+				page, from, err = s.blocks.References(from, 100)
+				for _, r := range page {
+					h.Refs[check.Claim{Hash: r.Hash, Owner: r.Owner}] = true
+				}
+			}
+			return err
+		})
+		all = append(all, h)
+	}
+	return check.Leaks(all)
+}
+
+func (c *testCluster) clean() {
+	c.t.Helper()
+	for i, v := range c.leaks() {
+		if i < 10 {
+			c.t.Error(v.Text)
+		}
+	}
+}
+
+// references is how many live references a node holds.
+func (n *testNode) references() (live int) {
+	n.must(func(_ context.Context, s *Store) error {
+		page, _, err := s.blocks.References(nil, 10_000)
+		live = len(page)
+		return err
+	})
+	return live
+}
+
+// slowBody is a body whose sums are known only when it is told to go on: all blocks are stored by then, and
+// nothing is committed.
+type slowBody struct {
+	io.Reader
+	goOn *rt.Future[struct{}]
+}
+
+func (b slowBody) Sums() (Sums, error) {
+	_, err := b.goOn.Get(rt.Forever)
+	return Sums{ETag: "slow"}, err
+}
+
+func (slowBody) SSEC() *ssec.Key { return nil }
+
+// startPut begins a PUT that commits only after goOn; wait returns how it ended.
+func (n *testNode) startPut(k Key, data []byte) (goOn func(), wait func() error) {
+	told := rt.NewFuture[struct{}](n.env)
+	done := false
+	var result error
+	n.env.Go("slow put", func() {
+		_, result = n.store.Put(n.env.Background(), testBucket, k, nil, int64(len(data)),
+			slowBody{bytes.NewReader(data), told})
+		done = true
+	})
+	n.c.run(time.Second)
+	return func() { n.env.Go("go on", func() { told.Set(struct{}{}, nil) }) }, func() error {
+		if err := n.c.s.RunUntil(time.Minute, func() bool { return done }); err != nil {
+			n.c.t.Fatal(err)
+		}
+		return result
+	}
+}
+
+// TestReclaim: what was replaced, deleted, aborted or not needed by a completed upload leaves nothing
+// behind, and what is there stays whole.
+func TestReclaim(t *testing.T) {
+	c := reclaimCluster(t, 21)
+	a, b := c.nodes[0], c.nodes[1]
+	big := content(5, 40*16*kib) // more than its row lists
+	a.must(func(ctx context.Context, s *Store) error {
+		for i, k := range []Key{"replaced", "replaced", "deleted", "inline", "kept"} {
+			if _, err := put(ctx, s, k, content(byte(i), 50*kib)); err != nil {
+				return err
+			}
+		}
+		_, err := put(ctx, s, "big", big)
+		return err
+	})
+	b.must(func(ctx context.Context, s *Store) error {
+		if err := s.Delete(ctx, testBucket, "deleted"); err != nil {
+			return err
+		}
+		_, err := put(ctx, s, "inline", []byte("small"))
+		if err == nil {
+			_, err = put(ctx, s, "big", big[:50*kib])
+		}
+		return err
+	})
+	part := content(7, PartSizeMin)
+	a.must(func(ctx context.Context, s *Store) error {
+		id, err := s.CreateUpload(ctx, testBucket, "multi", nil, "", "", nil)
+		if err != nil {
+			return err
+		}
+		for _, n := range []int{1, 1, 2, 3} { // the first twice, the third not needed
+			_, err := s.PutPart(ctx, testBucket, "multi", id, n, int64(len(part)), newBody(part))
+			if err != nil {
+				return err
+			}
+		}
+		_, err = s.Complete(ctx, testBucket, "multi", id, CompleteOptions{Parts: []PartRef{{Number: 1,
+			ETag: "etag"}, {Number: 2, ETag: "etag"}}, Size: -1, Combine: combineNothing})
+		if err != nil {
+			return err
+		}
+		gone, err := s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil)
+		if err == nil {
+			_, err = s.PutPart(ctx, testBucket, "aborted", gone, 1, 100, newBody(part[:100]))
+		}
+		if err == nil {
+			err = s.Abort(ctx, testBucket, "aborted", gone)
+		}
+		if err != nil {
+			return err
+		}
+		for range abortsMax + 1 { // left unfinished in a bucket that is deleted
+			id, err := s.CreateUpload(ctx, testBucket, "unfinished", nil, "", "", nil)
+			if err == nil {
+				_, err = s.PutPart(ctx, testBucket, "unfinished", id, 1, 100, newBody(part[:100]))
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return s.AbortUploads(ctx, testBucket)
+	})
+	if len(c.leaks()) == 0 {
+		t.Error("nothing to reclaim")
+	}
+	c.settle()
+	c.clean()
+	c.nodes[2].wants("replaced", content(1, 50*kib))
+	c.nodes[2].wants("kept", content(4, 50*kib))
+	c.nodes[2].wants("big", big[:50*kib])
+	c.nodes[2].wants("multi", bytes.Repeat(part, 2))
+	c.nodes[2].absent("deleted")
+	if c.s.Sometimes()["a replaced version was reclaimed"] == 0 {
+		t.Error("all was left to the look-ups")
+	}
+	b.must(func(ctx context.Context, s *Store) error { return s.Delete(ctx, testBucket, "multi") })
+	c.settle()
+	c.clean()
+	c.quiet()
+}
+
+func combineNothing(UploadInfo, []PartInfo) (Sums, error) { return Sums{ETag: "whole"}, nil }
+
+// TestCollectNow: with the request limit of a real node, the space of a deleted object is free after minutes
+// only if that is asked for.
+func TestCollectNow(t *testing.T) {
+	c := newClusterOf(t, 49, 16*kib, flat(), table.GCAfter(table.RequestMax))
+	for _, n := range c.nodes {
+		n.start()
+	}
+	a := c.nodes[0]
+	a.must(func(ctx context.Context, s *Store) error {
+		_, err := put(ctx, s, "k", content(1, 50*kib))
+		return err
+	})
+	a.remove("k")
+	c.run(15 * time.Minute)
+	if n := a.references(); n != 4 {
+		t.Errorf("%d references after a quarter of an hour, want 4", n)
+	}
+	a.must(func(ctx context.Context, s *Store) error { return s.tables.CollectNow(ctx) })
+	c.run(15 * time.Minute)
+	for _, n := range c.nodes {
+		if left := n.references(); left != 0 {
+			t.Errorf("%d references at %s, a quarter of an hour after all garbage was to go", left, n.name)
+		}
+	}
+}

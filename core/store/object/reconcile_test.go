@@ -1,0 +1,305 @@
+package object
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"granary/core/cluster/quorum"
+	"granary/core/lib/hlc"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/sim/sched"
+)
+
+// currentChange is a change of the current version of the key "k", whose content is "new", after "older".
+type currentChange struct {
+	name  string
+	apply func(ctx context.Context, s *Store, version string) error
+	// visible reports whether the result of a read, by key or by version id, includes the change.
+	visible func(Info) bool
+}
+
+var currentChanges = []currentChange{
+	{"deletion",
+		func(ctx context.Context, s *Store, v string) error { return removing("k", v)(ctx, s) },
+		func(i Info) bool { return i.Size != int64(len("new")) }},
+	{"legal hold",
+		func(ctx context.Context, s *Store, v string) error {
+			return s.SetHold(ctx, testBucket, "k", v, true)
+		},
+		func(i Info) bool { return i.Lock.Hold }},
+	{"tags",
+		func(ctx context.Context, s *Store, _ string) error {
+			return s.SetTags(ctx, testBucket, "k", "", "a=b")
+		},
+		func(i Info) bool { return TaggingOf(i.Headers) != "" }},
+}
+
+// head describes the key "k" or one of its versions. It returns the zero Info if there is none.
+func (n *testNode) head(version string) (info Info) {
+	n.c.t.Helper()
+	n.must(func(ctx context.Context, s *Store) (err error) {
+		info, err = s.Head(ctx, testBucket, "k", version)
+		if errors.Is(err, ErrNoSuchKey) || errors.Is(err, ErrNoSuchVersion) {
+			return nil
+		}
+		return err
+	})
+	return info
+}
+
+// interrupt starts a change at the first node, and isolates that node after a delay. It returns the version
+// that is changed, and a place for the result of the change.
+func (c *testCluster) interrupt(change currentChange, delay time.Duration) (version string, result *error) {
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	a.writes("k", "older")
+	version, result = a.writes("k", "new"), new(error)
+	c.run(time.Second)
+	*result = errors.New("no result yet")
+	a.env.Go("change", func() { *result = change.apply(a.env.Background(), a.store, version) })
+	c.run(delay)
+	c.isolate(a)
+	return version, result
+}
+
+// eachInterruption calls f for each kind of change and each message of its protocol.
+func eachInterruption(f func(change currentChange, delay time.Duration)) {
+	for _, change := range currentChanges {
+		for delay := roundTrip / 4; delay < 5*roundTrip; delay += roundTrip / 2 {
+			f(change, delay)
+		}
+	}
+}
+
+// TestReadersFinishChange: wherever the change of a version is interrupted, a reader that sees it by version
+// id or in a listing of versions also sees it in the object afterwards. No background job runs.
+func TestReadersFinishChange(t *testing.T) {
+	for _, mutant := range sched.Variants("versions: readers do not finish a pending change") {
+		var disagreements []string
+		eachInterruption(func(change currentChange, delay time.Duration) {
+			readers := map[string]func(*testNode, string) bool{
+				"by id": func(n *testNode, v string) bool { return change.visible(n.head(v)) }}
+			if change.name == "deletion" {
+				readers["listing"] = func(n *testNode, _ string) bool {
+					return n.versions(VersionsQuery{Max: PageMax}) == "k:5*"
+				}
+			}
+			for reader, sees := range readers {
+				c := newClusterOf(t, 60, 0, flat(), table.GC{}, mutant)
+				v, _ := c.interrupt(change, delay)
+				if ofVersion := sees(c.nodes[1], v); ofVersion != change.visible(c.nodes[2].head("")) {
+					disagreements = append(disagreements, fmt.Sprintf("%s cut after %v: visible %s: %v",
+						change.name, delay, reader, ofVersion))
+				}
+				c.s.Stop()
+			}
+		})
+		if (len(disagreements) > 0) != (mutant != "") {
+			t.Errorf("mutant %q: the object disagrees with its version: %q", mutant, disagreements)
+		}
+	}
+}
+
+// TestJobFinishesChange: without any reader, the replicas finish an interrupted change, and usage follows.
+// The coordinator reports a definite failure only for a change that never becomes visible.
+func TestJobFinishesChange(t *testing.T) {
+	eachInterruption(func(change currentChange, delay time.Duration) {
+		c := newTestCluster(t, 61, 0)
+		defer c.s.Stop()
+		c.startAll()
+		v, result := c.interrupt(change, delay)
+		c.run(time.Minute)
+		b := c.nodes[1]
+		ofObject := change.visible(b.head(""))
+		b.must(func(ctx context.Context, s *Store) error {
+			u, err := s.Usage(ctx, testBucket)
+			if gone := ofObject && change.name == "deletion"; u.Objects != 1 || (u.Versions == 1) != gone {
+				t.Errorf("%s cut after %v: visible in the object: %v, usage %+v", change.name, delay,
+					ofObject, u)
+			}
+			return err
+		})
+		for _, row := range b.rows().versions {
+			if row.Winner.Pending {
+				t.Errorf("%s cut after %v: still pending", change.name, delay)
+			}
+		}
+		ofVersion := change.visible(b.head(v))
+		if ofObject != ofVersion || ofVersion != (*result == nil) && !errors.Is(*result, quorum.ErrUnknown) {
+			t.Errorf("%s cut after %v: visible in the object: %v, in the version: %v, result: %v",
+				change.name, delay, ofObject, ofVersion, *result)
+		}
+	})
+}
+
+// unacknowledged stores a version of "k" at one replica, as a write does whose coordinator stops.
+func (n *testNode) unacknowledged(data string) (v version) {
+	n.c.t.Helper()
+	v = version{ID: VersionID{9}, Stamp: n.now(), State: complete, Size: int64(len(data)), Inline: true,
+		Kept: bucket.Versioned}
+	n.must(func(ctx context.Context, s *Store) error {
+		rows, err := s.rowsOf("k", v)
+		payload, _ := s.rows.contents.Row(contentSort([]byte("k"), v.owners()[0], 0),
+			contentRow{Data: []byte(data)})
+		return errors.Join(err, n.tables.Apply(ctx, pkOf(testBucket), append([]table.Row{payload}, rows...)))
+	})
+	return v
+}
+
+// TestLateVersion: an unacknowledged version that one replica has spreads after an older version was
+// restored. It is the latest version then, so it becomes the object.
+func TestLateVersion(t *testing.T) {
+	c := newTestCluster(t, 63, 0)
+	c.setVersioning(bucket.Versioned)
+	a, late := c.nodes[0], c.nodes[2]
+	a.writes("k", "1")
+	c.run(time.Second)
+	c.isolate(late)
+	late.unacknowledged("22")
+	c.run(time.Second)
+	a.removes("k", a.writes("k", "333"))
+	a.expect("k", "", "1")
+	c.heal()
+	c.startAll()
+	c.run(20 * time.Minute)
+	a.expect("k", "", "22")
+	a.lists("k:2* k:1")
+	c.lingering()
+}
+
+// TestDeletionOfUnacknowledged: a version that one replica has is deleted through the others. The object row
+// of that replica does not bring it back.
+func TestDeletionOfUnacknowledged(t *testing.T) {
+	c := newTestCluster(t, 64, 0)
+	c.setVersioning(bucket.Versioned)
+	a, late := c.nodes[0], c.nodes[2]
+	a.writes("k", "1")
+	c.run(time.Second)
+	name := late.unacknowledged("22").name()
+	late.expect("k", name, "22") // read repair spreads the row of the version alone
+	c.run(time.Second)
+	c.isolate(late)
+	a.removes("k", name)
+	c.heal()
+	late.expect("k", "", "1")
+}
+
+// TestConditionalVersionSurvives: a conditional write is acknowledged after one round trip, and its
+// coordinator stops before any replica has learned the decision. The version can be read, listed and deleted,
+// also after a plain write has replaced the object.
+func TestConditionalVersionSurvives(t *testing.T) {
+	steps := map[string]func(b *testNode, v string) (got, want string){
+		"read": func(b *testNode, v string) (string, string) { return b.version("k", v), "first" },
+		"list": func(b *testNode, _ string) (string, string) {
+			return b.versions(VersionsQuery{Max: PageMax}), "k:6* k:5"
+		},
+		"delete": func(b *testNode, v string) (string, string) {
+			b.removes("k", v)
+			return b.versions(VersionsQuery{Max: PageMax}), "k:6*"
+		},
+		"restore": func(b *testNode, _ string) (string, string) {
+			b.removes("k", b.head("").VersionName)
+			return b.version("k", ""), "first"
+		},
+		"write": func(b *testNode, v string) (string, string) {
+			b.must(func(ctx context.Context, s *Store) error {
+				_, err := put(WithCondition(ctx, Condition{ETag: "*"}), s, "k", []byte("third"))
+				return err
+			})
+			return b.version("k", v), "first"
+		},
+	}
+	for _, mutant := range sched.Variants("versions: a decided version is not stored") {
+		for step, f := range steps {
+			c := newClusterOf(t, 66, 0, flat(), table.GC{}, mutant)
+			c.setVersioning(bucket.Versioned)
+			a, b := c.nodes[0], c.nodes[1]
+			a.head("") // opens the connections
+			c.run(time.Second)
+			var v string
+			a.must(func(ctx context.Context, s *Store) error {
+				ctx = WithCondition(WithVersioning(ctx, bucket.Versioned), Condition{Absent: true})
+				i, err := put(ctx, s, "k", []byte("first"))
+				v = i.VersionName
+				c.isolate(a)
+				return err
+			})
+			b.writes("k", "second")
+			if got, want := f(b, v); (got != want) != (mutant != "") && (mutant == "" || step != "delete") {
+				t.Errorf("mutant %q: %s: %q, want %q", mutant, step, got, want)
+			}
+			c.s.Stop()
+		}
+	}
+}
+
+// TestCopyNamesItsVersion: the id that a copy returns is that of the new version, also if the source was
+// written under a condition.
+func TestCopyNamesItsVersion(t *testing.T) {
+	c := newTestCluster(t, 65, 0)
+	c.setVersioning(bucket.Versioned)
+	var copied Info
+	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
+		if _, err = put(WithCondition(ctx, Condition{Absent: true}), s, "source", []byte("x")); err == nil {
+			copied, err = s.Copy(ctx, testBucket, "k", CopySource{Bucket: testBucket, Key: "source",
+				Check: func(Info) error { return nil }}, nil)
+		}
+		return err
+	})
+	c.nodes[1].expect("k", copied.VersionName, "x")
+}
+
+// TestLostRetryLeavesNoContent: replicas learn that a version has moved to another id, but the only copy of
+// the row under that id is lost. The content that they kept for it is freed.
+func TestLostRetryLeavesNoContent(t *testing.T) {
+	c := reclaimCluster(t, 65)
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	first := a.unacknowledged("22")
+	c.run(time.Second)
+	a.writes("k", "1")
+	retry := first.at(table.Head{Stamp: a.now()})
+	a.must(func(ctx context.Context, s *Store) error {
+		rows, err := (&restamped{stamps: []hlc.Stamp{first.Stamp}}).rows(s, "k", retry)
+		return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), rows[:1]))
+	})
+	c.run(30 * time.Minute)
+	a.lists("k:1*")
+	c.lingering()
+}
+
+// TestVersionWithoutObjectRow: the row of an unacknowledged version has spread, and the only replica with its
+// object row is lost. The version is listed as the latest one, so it becomes the object.
+func TestVersionWithoutObjectRow(t *testing.T) {
+	for _, before := range []string{"", "1"} {
+		c := newTestCluster(t, 66, 0)
+		c.setVersioning(bucket.Versioned)
+		a := c.nodes[0]
+		if before != "" {
+			a.writes("k", before)
+		}
+		c.run(time.Second)
+		v := version{ID: VersionID{9}, Stamp: a.now(), State: complete, Size: 2, Inline: true,
+			ETag: newETag("etag"), Kept: bucket.Versioned}
+		a.must(func(ctx context.Context, s *Store) error {
+			rows, err := s.rowsOf("k", v)
+			payload, _ := s.rows.contents.Row(contentSort([]byte("k"), v.owners()[0], 0),
+				contentRow{Data: []byte("22")})
+			return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), []table.Row{payload, rows[0]}))
+		})
+		c.startAll()
+		c.run(20 * time.Minute)
+		a.expect("k", "", "22")
+		a.must(func(ctx context.Context, s *Store) error {
+			_, err := put(WithCondition(ctx, Condition{ETag: "*"}), s, "k", []byte("333"))
+			return err
+		})
+		c.run(time.Minute)
+		a.expect("k", "", "333")
+		c.lingering()
+	}
+}

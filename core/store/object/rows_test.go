@@ -1,0 +1,216 @@
+package object
+
+import (
+	"bytes"
+	"encoding/hex"
+	"path/filepath"
+	"sort"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/crdt/crdttest"
+	"granary/core/lib/golden"
+	"granary/core/lib/hlc"
+	"granary/core/store/block"
+)
+
+func genID(t *rapid.T) VersionID { return VersionID{rapid.Byte().Draw(t, "id") % 4} }
+
+// genVersion draws versions that often have the same head; what a head names never differs.
+func genVersion(t *rapid.T) version {
+	v := version{ID: genID(t), Stamp: hlc.Stamp(rapid.IntRange(0, 4).Draw(t, "stamp"))}
+	if v.Stamp == 0 {
+		return version{}
+	}
+	switch v.State = complete; (int(v.ID[0]) + int(v.Stamp)) % 3 {
+	case 0:
+		v.State = marker
+	case 1:
+		v.Inline, v.Size, v.ETag = true, int64(v.ID[0]), newETag("e")
+	default:
+		v.Size, v.BlockSize = 3, 2
+		v.Headers, v.Class = []Header{{"Content-Type", "text/plain"}}, "GLACIER"
+		v.Parts = []part{{Number: 1, Owner: block.Owner{v.ID[0], 1}, Size: 3}}
+	}
+	return v
+}
+
+func genObject() *rapid.Generator[objectRow] {
+	return rapid.Custom(func(t *rapid.T) objectRow {
+		o := objectRow{Winner: genVersion(t)}
+		return o
+	})
+}
+
+func TestObjectLaws(t *testing.T) { crdttest.Laws(t, genObject()) }
+
+func TestGarbageLaws(t *testing.T) {
+	crdttest.Laws(t, rapid.Custom(func(t *rapid.T) garbageRow {
+		g := garbageRow{At: hlc.Stamp(rapid.IntRange(0, 3).Draw(t, "at")),
+			Loose: rapid.Bool().Draw(t, "loose")}
+		var owners [][]byte
+		for range rapid.IntRange(1, 3).Draw(t, "owners") {
+			id := genID(t)
+			owners = append(owners, id[:])
+		}
+		g.Owners, g.Size = joinOwners(owners), int64(g.At)
+		return g
+	}))
+}
+
+func TestContentLaws(t *testing.T) {
+	crdttest.Laws(t, rapid.Custom(func(t *rapid.T) contentRow {
+		return contentRow{Data: genBytes(t), Hashes: genBytes(t)}
+	}))
+}
+
+// TestETag: a row keeps every ETag as it was. That of S3 takes half the bytes.
+func TestETag(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		text := rapid.StringMatching(`[0-9a-fA-F]{0,600}(-[0-9]{1,5})?.?`).Draw(t, "text")
+		if got := newETag(text).String(); got != text {
+			t.Fatalf("%q came back as %q", text, got)
+		}
+	})
+	if e := newETag("d41d8cd98f00b204e9800998ecf8427e-12"); len(e) != 1+16+3 {
+		t.Errorf("%d bytes", len(e))
+	}
+	if s := (etag{9, 1}).String(); s != "" {
+		t.Errorf("a damaged one is %q", s)
+	}
+}
+
+func genBytes(t *rapid.T) []byte {
+	if b := rapid.SliceOfN(rapid.ByteRange(0, 2), 0, 4).Draw(t, "bytes"); len(b) > 0 {
+		return b
+	}
+	return nil
+}
+
+// genUpload draws rows of one upload: what was said at its creation is there or missing, and never differs.
+func genUpload(t *rapid.T) uploadRow {
+	var u uploadRow
+	if rapid.Bool().Draw(t, "created") {
+		u = uploadRow{Created: 5, Headers: []Header{{"a", "b"}}, Algo: "CRC32", Type: "COMPOSITE"}
+	}
+	u.State = uploadState(rapid.IntRange(0, 2).Draw(t, "state"))
+	if u.State == uploadCompleted {
+		v := genVersion(t)
+		u.Done, u.Try = &v, uint64(rapid.IntRange(1, 3).Draw(t, "try"))
+	}
+	return u
+}
+
+func TestUploadLaws(t *testing.T) { crdttest.Laws(t, rapid.Custom(genUpload)) }
+
+func TestPartLaws(t *testing.T) {
+	crdttest.Laws(t, rapid.Custom(func(t *rapid.T) uploadRow {
+		if rapid.Bool().Draw(t, "zero") {
+			return uploadRow{}
+		}
+		n := rapid.IntRange(1, 3).Draw(t, "stamp")
+		return uploadRow{Part: &partRow{Stamp: hlc.Stamp(n), Size: int64(n), ETag: newETag("e"),
+			BlockSize: 4}}
+	}))
+}
+
+// TestProjectCommutes: a listing may project before it joins.
+func TestProjectCommutes(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		a, b := genObject().Draw(t, "a"), genObject().Draw(t, "b")
+		early, late := a.project().Join(b.project()), a.Join(b).project()
+		x, err := codec.Marshal(early)
+		y, err2 := codec.Marshal(late)
+		if err != nil || err2 != nil || !bytes.Equal(x, y) {
+			t.Fatalf("%+v\n%+v", early, late)
+		}
+	})
+}
+
+// TestGlance: a listing may project without decoding.
+func TestGlance(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		row := genObject().Draw(t, "row")
+		raw, err := codec.Marshal(row)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want, err := codec.Marshal(row.project())
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, live, err := summary([]byte("before"), raw)
+		if err != nil || live != row.Winner.exists() || string(got) != "before"+string(want) {
+			t.Fatalf("%+v: live %v, %v\n%x\n%x", row, live, err, got, want)
+		}
+	})
+}
+
+// TestEntryOf: the entry of an encoded row is that of the decoded one. A row that is cut short is an error.
+func TestEntryOf(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		v := genVersion(t)
+		v.Stamp, v.Size = hlc.Stamp(rapid.Uint64().Draw(t, "at")), rapid.Int64Min(0).Draw(t, "size")
+		v.Checksums = rapid.SliceOfN(rapid.Make[Checksum](), 0, 2).Draw(t, "checksums")
+		raw, err := codec.Marshal(objectRow{Winner: v})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := entryOf("k", raw); err != nil || got != v.entry("k") {
+			t.Fatalf("%+v, %v; want %+v", got, err, v.entry("k"))
+		}
+		if got, err := entryOf("k", raw[:rapid.IntRange(0, len(raw)-1).Draw(t, "cut")]); err == nil {
+			t.Fatalf("a part of a row gave %+v", got)
+		}
+	})
+}
+
+func goldenRows() map[string]any {
+	v := version{ID: VersionID{1, 2}, Stamp: 1 << 40, State: complete, Size: 70_000,
+		ETag:      newETag("d41d8c-2"),
+		Headers:   []Header{{"Content-Type", "text/plain"}, {"x-amz-meta-a", "b"}},
+		Checksums: []Checksum{{"CRC32C", "AAAAAA==", "FULL_OBJECT"}}, BlockSize: 1 << 20}
+	multi := v
+	multi.Multipart, multi.Upload = true, bytes.Repeat([]byte{5}, 16)
+	multi.Parts = []part{{1, block.Owner{9}, 50_000, 0, ""}, {7, block.Owner{8}, 20_000, 4096, "AAAAAA=="}}
+	return map[string]any{
+		"object": objectRow{Winner: v},
+		"object-inline": objectRow{Winner: version{ID: VersionID{6}, Stamp: 9, State: complete, Size: 3,
+			Inline: true, Class: "GLACIER"}},
+		"object-marker":    objectRow{Winner: version{ID: VersionID{7}, Stamp: 10, State: marker}},
+		"object-multipart": objectRow{Winner: multi},
+		"garbage":          garbageRow{At: 7, Owners: bytes.Repeat([]byte{3}, 2*ownerLen), Size: 70_000},
+		"garbage-loose":    garbageRow{At: 8, Owners: bytes.Repeat([]byte{4}, ownerLen), Loose: true},
+		"content-bytes":    contentRow{Data: []byte("abc")},
+		"content-blocks":   contentRow{Hashes: bytes.Repeat([]byte{0xcd}, 2*hashLen)},
+		"content-ahead":    contentRow{Hashes: bytes.Repeat([]byte{0xcd}, hashLen), Began: 6},
+		"upload":           uploadRow{Created: 5, Headers: v.Headers, Algo: "CRC32", Type: "COMPOSITE"},
+		"upload-completed": uploadRow{Created: 5, State: uploadCompleted, Ended: 6, Done: &multi, Try: 11},
+		"upload-aborted":   uploadRow{State: uploadAborted, Ended: 6},
+		"upload-part": uploadRow{Part: &partRow{Stamp: 6, Size: 5 << 20, ETag: newETag("e"),
+			Checksums: v.Checksums,
+			BlockSize: 1 << 20}},
+	}
+}
+
+// TestGolden pins the encoding of every row: stores and peers of every released version hold them.
+func TestGolden(t *testing.T) {
+	rows := goldenRows()
+	var names []string
+	for name := range rows {
+		names = append(names, name)
+	}
+	sort.Strings(names)
+	var all strings.Builder
+	for _, name := range names {
+		raw, err := codec.Marshal(rows[name])
+		if err != nil {
+			t.Fatal(err)
+		}
+		all.WriteString(name + "\n" + hex.Dump(raw))
+	}
+	golden.Check(t, filepath.Join("testdata", "rows.hex"), all.String())
+}

@@ -1,0 +1,606 @@
+package object
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/cluster/quorum"
+	"granary/core/layout"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/sim/sched"
+)
+
+// isolate cuts a node off; heal ends all cuts.
+func (c *testCluster) isolate(n *testNode) {
+	c.t.Helper()
+	if err := c.model.Isolate(n.name); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *testCluster) heal() {
+	c.model.Clear()
+	c.run(10 * time.Second)
+}
+
+// reads says how an object is read at a node: nil for these bytes.
+func (n *testNode) reads(k Key, data []byte) error {
+	return n.do(func(ctx context.Context, s *Store) error {
+		got, err := get(ctx, s, k)
+		if err == nil && string(got) != string(data) {
+			err = fmt.Errorf("%d bytes that differ from the %d stored", len(got), len(data))
+		}
+		return err
+	})
+}
+
+// story is an interleaving in which a careless garbage collector loses data. It returns what was lost, nil
+// for nothing.
+type story struct {
+	name, mutant string
+	tell         func(*testCluster) error
+}
+
+var stories = []story{
+	{"replaced at one replica", "reclaim: content goes when it is replaced", replacedAtOne},
+	{"commit that one replica missed", "reclaim: what one replica lacks is gone", commitMissed},
+	{"abort at two, completion at one", "reclaim: an aborted upload takes its parts along",
+		abortAgainstCompletion},
+	{"completed, then replaced", "reclaim: parts of a replaced object go with its upload",
+		replacedAfterItsUpload},
+	{"repaired, then replaced", "reclaim: content that was looked for goes with its key",
+		replacedAfterRepair},
+	{"part uploaded twice", "reclaim: references keyed by upload", partTwice},
+	{"coordinator that slept", "gc: a request that began too early is committed", sleeper},
+	{"completion that slept", "gc: a forgotten upload goes on", lateCompletion},
+	{"upload of a lost store", "gc: only the newest stamp of a row counts", lostUpload},
+	{"replaced version", "versions: what only a version names is garbage", versionReplaced},
+	{"version replaced before it was learned", "versions: a decided version is not stored",
+		versionOverwritten},
+	{"two deletions of versions", "versions: a change ignores the current version", versionsDeleted},
+}
+
+// TestStories tells every story as the code is, and broken.
+func TestStories(t *testing.T) {
+	for _, s := range stories {
+		for _, m := range sched.Variants(s.mutant) {
+			t.Run(s.name+m, func(t *testing.T) {
+				err := s.tell(newClusterOf(t, 31, 16*kib, flat(), quick(), m))
+				if lost := err != nil; lost != (m != "") {
+					t.Errorf("mutant %q: lost: %v", m, err)
+				}
+			})
+		}
+	}
+}
+
+// startAll starts the jobs of all nodes.
+func (c *testCluster) startAll() {
+	for _, n := range c.nodes {
+		n.start()
+	}
+}
+
+// replacedAtOne: X is acknowledged, Y reaches C alone. If C then deleted the blocks of X, and lost its disk,
+// X would be gone although one node failed. Replicas do not compare their rows here.
+func replacedAtOne(c *testCluster) error {
+	first := int(layout.PrefixOf(pkOf(testBucket))) % len(c.nodes) // which deletes references
+	a, last := c.nodes[(first+1)%len(c.nodes)], c.nodes[first]
+	for _, n := range c.nodes {
+		n.store.Start()
+		n.blocks.Start()
+	}
+	data := content(1, 50*kib)
+	a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
+	c.run(time.Second)
+	newer := hlc.At(a.env.Wall()).Add(time.Hour)
+	last.comes(table.AntiEntropy, last.batch("k", version{ID: VersionID{9}, Stamp: newer, State: complete,
+		Size: 1, Inline: true}, []byte("y")))
+	c.run(30 * time.Minute)
+	last.crash()
+	return a.reads("k", data)
+}
+
+// commitMissed: an upload is committed at A and C. B missed that, and does not learn it here. The references
+// to its blocks must stay.
+func commitMissed(c *testCluster) error {
+	a, b := c.nodes[0], c.nodes[1]
+	for _, n := range c.nodes {
+		n.store.Start()
+		n.blocks.Start()
+	}
+	data := content(1, 50*kib)
+	goOn, wait := a.startPut("k", data)
+	c.isolate(b)
+	goOn()
+	if err := wait(); err != nil {
+		c.t.Fatal(err)
+	}
+	c.run(time.Minute)
+	c.heal()
+	c.run(30 * time.Minute)
+	return a.reads("k", data)
+}
+
+// complete1 applies the completion of an upload of one part to one node alone, as a batch would that reached
+// only that.
+func (n *testNode) complete1(k Key, id UploadID) {
+	n.c.t.Helper()
+	n.must(func(ctx context.Context, s *Store) error {
+		refs := []PartRef{{Number: 1, ETag: "etag"}}
+		up, all, err := s.listed(ctx, testBucket, k, id, refs)
+		if err != nil {
+			return err
+		}
+		v, _, err := assemble(all, CompleteOptions{Parts: refs, Size: -1})
+		if err != nil {
+			return err
+		}
+		v.ID, v.ETag, v.Upload, up.Try = completedID(id, refs), newETag("whole"), id[:], 1
+		if v.Stamp, err = s.clock.Now(ctx); err != nil {
+			return err
+		}
+		rows, err := s.doneRow(k, id, up, v)
+		if err != nil {
+			return err
+		}
+		row, err := s.rows.objects.Row([]byte(k), objectRow{Winner: v})
+		if err != nil {
+			return err
+		}
+		return n.local.Update(ctx, func(w kv.Writer) error {
+			return n.tables.ApplyIn(w, pkOf(testBucket), append(rows, row))
+		})
+	})
+}
+
+func (n *testNode) upload(k Key, data []byte, times int) (id UploadID) {
+	n.c.t.Helper()
+	n.must(func(ctx context.Context, s *Store) (err error) {
+		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil); err != nil {
+			return err
+		}
+		for range times {
+			if _, err := s.PutPart(ctx, testBucket, k, id, 1, int64(len(data)), newBody(data)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	n.c.run(time.Second)
+	return id
+}
+
+// abortAgainstCompletion: a completion reaches C, an abort A and B. Whichever is seen at last, an object
+// that is seen must be whole.
+func abortAgainstCompletion(c *testCluster) error {
+	a, last := c.nodes[0], c.nodes[2]
+	data := content(1, 50*kib)
+	id := a.upload("k", data, 1)
+	last.complete1("k", id)
+	c.isolate(last)
+	a.must(func(ctx context.Context, s *Store) error { return s.Abort(ctx, testBucket, "k", id) })
+	c.heal()
+	return c.keeps(a, data)
+}
+
+// keeps runs all jobs, and expects that an object and its blocks stay.
+func (c *testCluster) keeps(n *testNode, data []byte) error {
+	c.startAll()
+	c.settle()
+	if c.nodes[1].references() == 0 {
+		return errors.New("no reference to the completed object's blocks is left")
+	}
+	return n.reads("k", data)
+}
+
+// replacedAfterItsUpload: an object is replaced shortly before what is left of its upload goes. Its parts
+// stay: somebody may read them.
+func replacedAfterItsUpload(c *testCluster) error {
+	a, b := c.nodes[0], c.nodes[1]
+	c.startAll()
+	id := a.upload("k", content(1, 50*kib), 1)
+	a.must(func(ctx context.Context, s *Store) error { return completeOne(ctx, s, id) })
+	replaced := time.Duration(0)
+	for b.rows().uploads > 0 { // there is no other upload
+		c.run(time.Second)
+		if gc := b.gcState(); replaced == 0 && gc.Waiting > 0 {
+			c.run(45 * time.Second)
+			a.must(func(ctx context.Context, s *Store) error {
+				_, err := put(ctx, s, "k", []byte("new"))
+				return err
+			})
+			replaced = c.s.Now()
+		}
+	}
+	c.run(40 * time.Second)
+	if since := c.s.Now() - replaced; replaced == 0 || since > 100*time.Second {
+		c.t.Fatalf("no story: replaced %v ago", since)
+	}
+	if n := b.references(); n != 4 {
+		return fmt.Errorf("%d references, want 4", n)
+	}
+	return nil
+}
+
+// replacedAfterRepair: a row of a key was unreadable, so a replica looks for content that no row names. The
+// object is replaced meanwhile. Its blocks stay: somebody may read them.
+func replacedAfterRepair(c *testCluster) error {
+	first := c.nodes[int(layout.PrefixOf(pkOf(testBucket)))%len(c.nodes)] // it deletes references
+	c.startAll()
+	write := func(data []byte) {
+		first.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
+	}
+	write(content(1, 50*kib))
+	c.run(10 * time.Second)
+	first.rot(table.Object, []byte("k"))
+	first.tables.StartScrub()
+	c.run(40 * time.Second)
+	var since hlc.Stamp
+	for _, g := range first.rows().garbage {
+		since = g.At
+	}
+	c.run(45 * time.Second)
+	write([]byte("new"))
+	for since > 0 && first.gcState().Purged < since {
+		c.run(time.Second)
+	}
+	c.run(30 * time.Second)
+	if n := first.references(); since == 0 || n != 4 {
+		return fmt.Errorf("%d references, want 4, after a search since %v", n, since)
+	}
+	return nil
+}
+
+// partTwice: a part is uploaded twice with the same bytes, as a retry does. The attempt that is not needed
+// must not take the blocks of the other with it.
+func partTwice(c *testCluster) error {
+	a := c.nodes[0]
+	data := content(1, 50*kib)
+	id := a.upload("k", data, 2)
+	a.must(func(ctx context.Context, s *Store) error { return completeOne(ctx, s, id) })
+	return c.keeps(a, data)
+}
+
+// completeOne completes an upload of one part.
+func completeOne(ctx context.Context, s *Store, id UploadID) error {
+	_, err := s.Complete(ctx, testBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
+		ETag: "etag"}}, Size: -1, Combine: combineNothing})
+	return err
+}
+
+// sleeper: a coordinator has stored its blocks and sleeps, until they are deleted, and nobody remembers. Then
+// it commits, with a new stamp.
+func sleeper(c *testCluster) error {
+	a, b := c.nodes[0], c.nodes[1]
+	c.startAll()
+	goOn, wait := a.startPut("k", content(1, 50*kib))
+	c.settle()
+	if b.references() != 0 {
+		c.t.Fatalf("no story: %d references", b.references())
+	}
+	c.clean()
+	goOn()
+	if wait() == nil {
+		return errors.New("an upload was committed whose blocks are gone")
+	}
+	b.absent("k")
+	return nil
+}
+
+// lateCompletion: of two completions of an upload one sleeps, until the object has been deleted and its
+// blocks are gone, and nobody remembers the upload. Then it goes on.
+func lateCompletion(c *testCluster) error {
+	a, b := c.nodes[0], c.nodes[1]
+	c.startAll()
+	id := a.upload("k", content(1, 50*kib), 1)
+	goOn, done := rt.NewFuture[struct{}](a.env), false
+	var late error
+	a.env.Go("slow completion", func() {
+		_, late = a.store.Complete(a.env.Background(), testBucket, "k", id, CompleteOptions{
+			Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
+			Combine: func(UploadInfo, []PartInfo) (Sums, error) {
+				_, err := goOn.Get(rt.Forever)
+				return Sums{ETag: "whole"}, err
+			}})
+		done = true
+	})
+	c.run(time.Second)
+	complete := func(ctx context.Context, s *Store) error { return completeOne(ctx, s, id) }
+	b.must(complete)
+	b.remove("k")
+	b.must(complete) // repeated: it brings nothing back
+	b.absent("k")
+	c.settle()
+	if b.references() != 0 {
+		c.t.Fatalf("no story: %d references", b.references())
+	}
+	c.clean()
+	if err := b.do(complete); !errors.Is(err, ErrNoSuchUpload) {
+		c.t.Errorf("completed again: %v", err)
+	}
+	a.env.Go("go on", func() { goOn.Set(struct{}{}, nil) })
+	c.run(time.Minute)
+	if !done || !errors.Is(late, ErrNoSuchUpload) {
+		return fmt.Errorf("ended: %v, %v", done, late)
+	}
+	b.absent("k")
+	return nil
+}
+
+// lostUpload: an upload over an object was committed at one replica alone, which lost its store. Its blocks
+// were deleted. A copy of that store comes back: the object, which is older, must stay.
+func lostUpload(c *testCluster) error {
+	a, b := c.nodes[0], c.nodes[1]
+	c.startAll()
+	began, committed := a.now(), hlc.Stamp(0)
+	a.must(func(ctx context.Context, s *Store) error {
+		_, err := put(ctx, s, "k", []byte("old"))
+		return err
+	})
+	a.remove("other")
+	for b.gcState().Closed <= began {
+		committed = a.now()
+		c.run(10 * time.Second)
+	}
+	b.comes(table.Unsynced, b.batch("k", version{ID: VersionID{7}, Began: began, Stamp: committed,
+		State: complete, Size: 5, BlockSize: 5}, nil))
+	return b.reads("k", []byte("old"))
+}
+
+// TestLateCommit: an upload that takes too long is refused. Nothing of it is ever seen, or left over.
+func TestLateCommit(t *testing.T) {
+	c := reclaimCluster(t, 32)
+	a, b := c.nodes[0], c.nodes[1]
+	a.remove("other") // so that timestamps are closed
+	goOn, wait := a.startPut("k", content(1, 50*kib))
+	c.run(5 * time.Minute)
+	goOn()
+	if err := wait(); !errors.Is(err, quorum.ErrUnavailable) || !strings.Contains(err.Error(), "too long") {
+		t.Errorf("commit after five minutes: %v", err)
+	}
+	b.absent("k")
+	c.settle()
+	b.absent("k")
+	c.clean()
+	if c.s.Sometimes()["a look-up found references without an owner"] == 0 {
+		t.Error("the look-ups had nothing to do")
+	}
+}
+
+// reading begins to read an object, and calls f with its content.
+func reading(ctx context.Context, s *Store, k Key, f func(io.Reader) error) error {
+	o, err := s.Get(ctx, testBucket, k, GetOptions{})
+	if err != nil {
+		return err
+	}
+	defer o.Close()
+	r, err := o.Open(ctx, 0, o.Info().Size)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	return f(r)
+}
+
+// TestReadEnds: a read that takes longer than it may ends with an error, since its blocks may go.
+func TestReadEnds(t *testing.T) {
+	c := newClusterOf(t, 35, 16*kib, flat(), quick())
+	c.nodes[0].must(func(ctx context.Context, s *Store) error {
+		if _, err := put(ctx, s, "k", content(1, 60*16*kib)); err != nil {
+			return err
+		}
+		return reading(ctx, s, "k", func(r io.Reader) error {
+			buf := make([]byte, 16*kib)
+			for i := range 60 {
+				if _, err := r.Read(buf); err != nil {
+					if !errors.Is(err, context.DeadlineExceeded) || i < 5 {
+						return fmt.Errorf("read %d: %w", i, err)
+					}
+					return nil
+				}
+				if err := s.env.Sleep(ctx, 5*time.Second); err != nil {
+					return err
+				}
+			}
+			return errors.New("a read of five minutes came to its end")
+		})
+	})
+	c.quiet()
+}
+
+// TestReplacedWhileRead: who began to read a version before it was replaced comes to its end.
+func TestReplacedWhileRead(t *testing.T) {
+	c := reclaimCluster(t, 36)
+	a, data := c.nodes[0], content(1, 60*16*kib)
+	a.remove("other")
+	c.run(70 * time.Second)
+	a.must(func(ctx context.Context, s *Store) error {
+		if _, err := put(ctx, s, "k", data); err != nil {
+			return err
+		}
+		return reading(ctx, s, "k", func(r io.Reader) error {
+			if _, err := put(ctx, s, "k", []byte("new")); err != nil {
+				return err
+			}
+			var got bytes.Buffer
+			for range 60 {
+				if _, err := io.CopyN(&got, r, 16*kib); err != nil {
+					return err
+				}
+				if err := s.env.Sleep(ctx, 900*time.Millisecond); err != nil {
+					return err
+				}
+			}
+			if !bytes.Equal(got.Bytes(), data) {
+				return errors.New("other bytes")
+			}
+			return nil
+		})
+	})
+	c.settle()
+	c.clean()
+}
+
+// TestReplacedWhileItsUploadIsOpen: an upload was completed at one replica, whose object spread. Then that
+// replica lost its store. So the upload is open, and its object was replaced. The parts stay, and can be
+// completed again.
+func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
+	c := reclaimCluster(t, 38)
+	a, data := c.nodes[0], content(1, 50*kib)
+	id := a.upload("k", data, 1)
+	var v version
+	a.must(func(ctx context.Context, s *Store) error {
+		refs := []PartRef{{Number: 1, ETag: "etag"}}
+		_, all, err := s.listed(ctx, testBucket, "k", id, refs)
+		if err != nil {
+			return err
+		}
+		v, _, err = assemble(all, CompleteOptions{Parts: refs, Size: -1})
+		v.ID, v.Upload = completedID(id, refs), id[:]
+		return err
+	})
+	v.Stamp = a.now()
+	for _, n := range c.nodes {
+		n.comes(table.AntiEntropy, n.batch("k", v, nil))
+	}
+	a.must(func(ctx context.Context, s *Store) error {
+		_, err := put(ctx, s, "k", []byte("new"))
+		return err
+	})
+	c.settle()
+	c.clean()
+	a.must(func(ctx context.Context, s *Store) error {
+		if err := completeOne(ctx, s, id); err != nil {
+			return err
+		}
+		up, err := s.CreateUpload(ctx, testBucket, "other", nil, "", "", nil)
+		return errors.Join(err, s.Abort(ctx, testBucket, "other", up))
+	})
+	c.nodes[1].wants("k", data)
+}
+
+// TestOrphans: references that nothing explains go, of plain objects, copies and parts; those of what is
+// there, or may yet come, stay. Whoever comes late is refused.
+func TestOrphans(t *testing.T) {
+	c := reclaimCluster(t, 37)
+	a := c.nodes[0]
+	data := content(1, 50*kib)
+	open := a.upload("open", data, 1)
+	a.must(func(ctx context.Context, s *Store) error {
+		_, err := put(ctx, s, "plain", content(2, 40*kib))
+		return err
+	})
+	began := a.now()
+	refs := []block.Ref{
+		{Owner: block.Owner{1}, Bucket: testBucket, Key: "plain"},
+		{Owner: block.Owner{2}, Bucket: testBucket, Key: "nowhere"},
+		{Owner: block.Owner{5}, Bucket: testBucket, Key: "open", Upload: open, Part: 1},
+		{Owner: block.Owner{6}, Bucket: testBucket, Key: "open", Upload: [16]byte{7}, Part: 1},
+	}
+	for _, ref := range refs {
+		a.must(func(ctx context.Context, s *Store) error {
+			buf, _, err := s.blocks.Fill(ctx, strings.NewReader("orphan"), block.SizeMax)
+			if err != nil {
+				return err
+			}
+			defer buf.Release()
+			return s.blocks.Put(ctx, block.HashOf(buf.Data), buf, ref, nil)
+		})
+	}
+	c.run(time.Second)
+	if n := len(c.leaks()); n != 3*len(refs) {
+		t.Errorf("%d orphans at three nodes", n)
+	}
+	c.settle()
+	c.clean()
+	a.must(func(ctx context.Context, s *Store) error {
+		_, err := s.savePart(ctx, refs[2], uploadRow{}, partRow{}, nil, table.Write{Began: began})
+		if !errors.Is(err, ErrTooSlow) {
+			return fmt.Errorf("late attempt: %w", err)
+		}
+		_, err = s.Complete(ctx, testBucket, "open", open, CompleteOptions{Parts: []PartRef{{Number: 1,
+			ETag: "etag"}}, Size: -1, Combine: combineNothing})
+		return err
+	})
+	a.wants("open", data)
+}
+
+// versionReplaced: two versions in blocks, of which the older one is replaced. Its content stays.
+func versionReplaced(c *testCluster) error {
+	c.startAll()
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	data := string(content(1, 50*kib))
+	first := a.writes("k", data)
+	a.writes("k", string(content(2, 50*kib)))
+	c.settle()
+	if got := a.version("k", first); got != data {
+		return fmt.Errorf("the first version is %.80q", got)
+	}
+	return nil
+}
+
+// versionOverwritten: a version is written under a condition. Before the other replicas learn that it was
+// decided, plain writes replace it there. Then its coordinator is gone.
+func versionOverwritten(c *testCluster) error {
+	c.setVersioning(bucket.Versioned)
+	for _, n := range c.nodes { // opens the connections
+		n.writes("other", "x")
+	}
+	var name string
+	write := func(after time.Duration, data string, cond Condition) func(context.Context, *Store) error {
+		return func(ctx context.Context, s *Store) error {
+			if err := s.env.Sleep(ctx, after); err != nil {
+				return err
+			}
+			ctx = WithCondition(WithVersioning(ctx, bucket.Versioned), cond)
+			i, err := put(ctx, s, "k", []byte(data))
+			if cond.Absent {
+				name = i.VersionName
+			}
+			return err
+		}
+	}
+	c.together(write(0, "first", Condition{Absent: true}), write(roundTrip*5/4, "b", Condition{}),
+		write(roundTrip*5/4, "c", Condition{}))
+	c.run(time.Second)
+	c.isolate(c.nodes[0])
+	if got := c.nodes[1].version("k", name); got != "first" {
+		return fmt.Errorf("the first version is %.80q", got)
+	}
+	return nil
+}
+
+// versionsDeleted: the two newest versions of a key are deleted at about the same time. The object is what is
+// left.
+func versionsDeleted(c *testCluster) error {
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	for i := range 30 {
+		k := Key(fmt.Sprint(i))
+		a.writes(k, "old")
+		second, third := a.writes(k, "second"), a.writes(k, "third")
+		c.together(removing(k, third), func(ctx context.Context, s *Store) error {
+			if err := s.env.Sleep(ctx, time.Duration(i)*roundTrip/4); err != nil {
+				return err
+			}
+			return removing(k, second)(ctx, s)
+		})
+		if got := a.version(k, ""); got != "old" {
+			return fmt.Errorf("the object is %q after %d attempts", got, i+1)
+		}
+	}
+	return nil
+}

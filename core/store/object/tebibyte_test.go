@@ -1,0 +1,138 @@
+package object
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/table"
+)
+
+// hugePartBlocks is the number of blocks of a part: 10,000 such parts are a tebibyte.
+const (
+	hugePartBlocks = 105
+	hugePartSize   = hugePartBlocks * block.SizeMax
+)
+
+// hugeObject is made of copies of one part: a first block, and then another one again and again. The two
+// blocks are uploaded once. Each part has its own row, block list and references.
+type hugeObject struct {
+	*uploadTest
+	first, other []byte
+	refs         []PartRef
+}
+
+// TestHugeObject: the block lists of an object exceed a message of anti-entropy, and its parts one fetch.
+func TestHugeObject(t *testing.T) { liveHuge(t, 400) }
+
+// BenchmarkTebibyte is TestHugeObject with as many parts as S3 allows.
+func BenchmarkTebibyte(b *testing.B) {
+	for b.Loop() {
+		liveHuge(b, PartMax)
+	}
+}
+
+// liveHuge uploads an object while a node is down, reads it, has that node catch up, and deletes it.
+func liveHuge(t testing.TB, parts int) {
+	c := newClusterOf(t, 6, block.SizeMax, flat(), quick())
+	a, late := c.nodes[0], c.nodes[2]
+	o := &hugeObject{c.upload("huge"), content(1, block.SizeMax), content(2, block.SizeMax),
+		make([]PartRef, parts)}
+	step := func(name string, f func(context.Context, *Store) error) {
+		began := a.env.Now()
+		a.must(f)
+		t.Logf("%s: %v of simulated time", name, (a.env.Now() - began).Round(time.Millisecond))
+	}
+	late.crash()
+	step("upload", o.putParts)
+	step("completion", func(ctx context.Context, s *Store) error {
+		info, err := o.complete(ctx, s, o.refs...)
+		if err == nil && info.Size != int64(parts)*hugePartSize {
+			err = fmt.Errorf("%d parts have %d bytes", parts, info.Size)
+		}
+		return err
+	})
+	step("read into the second part", o.readInto(2))
+	step("read into the last part", o.readInto(parts))
+
+	late.boot()
+	for _, n := range c.nodes {
+		n.start()
+	}
+	c.run(10 * time.Minute)
+	late.wantsLists(parts + 1) // and that of the blocks' own object
+	late.must(o.readInto(parts / 2))
+
+	step("deletion", func(ctx context.Context, s *Store) error { return s.Delete(ctx, testBucket, o.k) })
+	c.settle()
+	c.run(time.Duration(2*parts) * roundTrip) // references go one after another
+	for _, n := range c.nodes {
+		n.wantsLists(1)
+	}
+	c.clean()
+}
+
+// putParts does what PutPart does after it has hashed the content, for 64 parts at once.
+func (o *hugeObject) putParts(ctx context.Context, s *Store) error {
+	if _, err := put(ctx, s, "blocks", slices.Concat(o.first, o.other)); err != nil {
+		return err
+	}
+	up, err := s.openUpload(ctx, testBucket, o.k, o.id)
+	if err != nil {
+		return err
+	}
+	first, other := block.HashOf(o.first), block.HashOf(o.other)
+	list := contentRow{Hashes: append(first[:], bytes.Repeat(other[:], hugePartBlocks-1)...)}
+	return rt.Each(ctx, s.env, "part", 64, len(o.refs), func(ctx context.Context, i int) error {
+		ref := block.Ref{Owner: s.newID(), Bucket: testBucket, Key: string(o.k), Upload: o.id, Part: i + 1}
+		for _, h := range []block.Hash{first, other} {
+			if err := s.blocks.Refer(ctx, h, ref); err != nil {
+				return err
+			}
+		}
+		row, err := s.rows.contents.Row(contentSort([]byte(o.k), ref.Owner, 0), list)
+		if err != nil {
+			return err
+		}
+		p := partRow{Size: hugePartSize, ETag: newETag("0123"), BlockSize: block.SizeMax}
+		info, err := s.savePart(ctx, ref, up, p, []table.Row{row}, table.Write{})
+		o.refs[i] = PartRef{Number: info.Number, ETag: info.ETag}
+		return err
+	})
+}
+
+// readInto reads the bytes around the start of a part.
+func (o *hugeObject) readInto(part int) func(context.Context, *Store) error {
+	const n = 1000
+	return func(ctx context.Context, s *Store) error {
+		from := int64(part-1)*hugePartSize - n
+		object, err := s.Get(ctx, testBucket, o.k, GetOptions{Offset: from})
+		if err != nil {
+			return err
+		}
+		defer object.Close()
+		got, err := readRange(ctx, object, from, 2*n)
+		if err == nil && !bytes.Equal(got, slices.Concat(o.other[block.SizeMax-n:], o.first[:n])) {
+			err = fmt.Errorf("the bytes from %d on differ", from)
+		}
+		return err
+	}
+}
+
+// wantsLists expects that a node has so many segments of block lists.
+func (n *testNode) wantsLists(want int) {
+	n.c.t.Helper()
+	n.must(func(_ context.Context, s *Store) error {
+		return n.tables.Local(pkOf(testBucket), func(r *table.Reader) error {
+			if got := len(s.rows.contents.Sorts(r, nil, nil)); got != want {
+				return fmt.Errorf("%s has %d block lists, want %d", n.name, got, want)
+			}
+			return nil
+		})
+	})
+}

@@ -1,0 +1,80 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"granary/core/cluster/quorum"
+)
+
+// A transaction whose context ends during its commit is still reported as committed, and its After functions
+// run. They wake polls and queue repairs, which would otherwise be lost.
+func TestAfterRunsWhenCancelledDuringCommit(t *testing.T) {
+	c := newTestCluster(t, 0, false)
+	n, ran := c.nodes[0], false
+	n.commit = time.Minute
+	c.do(n, func(ctx context.Context) {
+		ctx, cancel := n.env.WithTimeout(ctx, time.Second)
+		defer cancel()
+		err := n.tables.Change(ctx, func(rows func([]byte) *Tx) error {
+			rows(markPK).After(func() { ran = true })
+			return place(rows(markPK), n.marks, "k", mark{Stamp: 5})
+		})
+		if err != nil || !ran {
+			t.Errorf("error %v, After ran: %v", err, ran)
+		}
+	})
+}
+
+// A coordinator's Apply returns at its deadline, and the slow commit goes on.
+func TestApplyDoesNotWaitForASlowCommit(t *testing.T) {
+	c := newTestCluster(t, 0, false)
+	n := c.nodes[0]
+	n.commit = time.Minute
+	row, err := n.lists.Row([]byte("k"), mark{Stamp: 5})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.do(n, func(ctx context.Context) {
+		short, cancel := n.env.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if err := n.tables.Apply(short, markPK, []Row{row}); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want the deadline's error", err)
+		}
+		n.env.Sleep(ctx, n.commit)
+	})
+	if rows := c.local(n, n.lists, markPK); len(rows) != 1 {
+		t.Errorf("stored %v", rows)
+	}
+}
+
+// Judge and Make write to their caller's variables, so they must not run after WriteIf has returned.
+func TestWriteIfCallsNothingAfterItReturned(t *testing.T) {
+	c := newTestCluster(t, 0, false)
+	c.warm()
+	for _, n := range c.nodes[1:] {
+		c.hold(n, 1) // so the first proposal fails, and the write judges this state a round trip later
+	}
+	n, returned := c.nodes[0], false
+	c.do(n, func(ctx context.Context) {
+		request, cancel := n.env.WithCancel(ctx)
+		c.s.After(roundTrip/2, cancel)
+		_, err := n.tables.WriteIf(request, Conditional{Subject: "lock", Row: lockRow, ID: [16]byte{9},
+			Judge: func(*Fetched) error {
+				if returned {
+					t.Error("Judge ran after WriteIf had returned")
+				}
+				return nil
+			},
+			Make: func(h Head) ([]Row, error) {
+				row, err := n.locks.Row(lockRow.Sort, lock{Head: h, Holder: 2})
+				return []Row{row}, err
+			}})
+		if returned = true; !errors.Is(err, quorum.ErrUnknown) {
+			t.Errorf("got %v, want an unknown outcome", err)
+		}
+		n.env.Sleep(ctx, WriteTimeout)
+	})
+}

@@ -1,0 +1,560 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+
+	"granary/core/cluster/quorum"
+	"granary/core/layout"
+	"granary/core/lib/codec"
+	"granary/core/lib/hlc"
+	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
+	"granary/netsim"
+	"granary/sim/sched"
+)
+
+// lock is a row that is written under conditions. Holder 0 is a tombstone.
+type lock struct {
+	Head    Head   `cbor:"1,keyasint"`
+	Holder  byte   `cbor:"2,keyasint,omitempty"`
+	Decided Ballot `cbor:"3,keyasint,omitzero"`
+}
+
+func (l lock) Join(o lock) lock {
+	if l.Head.Compare(o.Head) < 0 {
+		l.Head, l.Holder = o.Head, o.Holder
+	}
+	if l.Decided.Compare(o.Decided) < 0 {
+		l.Decided = o.Decided
+	}
+	return l
+}
+
+func (l lock) newest() hlc.Stamp { return max(l.Head.Stamp, l.Decided.Stamp) }
+
+var kindLock = codec.Register(0xf8, 1, "lock")
+
+func lockDef() Def[lock] {
+	return Def[lock]{ID: 204, Name: "lock", Kind: kindLock, Version: 1, PKLen: 1, Join: lock.Join,
+		Head: func(l lock) Head { return l.Head }, Newest: lock.newest,
+		Tombstone: func(l lock) bool { return l.Holder == 0 },
+		Decided:   func(l lock) Ballot { return l.Decided },
+		Decide:    func(l lock, b Ballot) lock { l.Decided = b; return l }}
+}
+
+var lockRow = RowQuery{Table: 204, PK: markPK, Sort: []byte("k"), Query: Query{Name: "lock",
+	Args: []byte("k")}}
+
+var errHeld = errors.New("the condition is false")
+
+// take gives the lock to a holder, 0 for none, if it has the expected one.
+func (n *testNode) take(ctx context.Context, holder, expect byte, id uint16) (Head, error) {
+	return n.tables.WriteIf(ctx, Conditional{Subject: "lock", Row: lockRow,
+		ID: [16]byte{byte(id >> 8), byte(id)},
+		Judge: func(f *Fetched) error {
+			if l, _, err := Joined(f, n.locks, lockRow.Sort); err != nil || l.Holder != expect {
+				return errors.Join(errHeld, err)
+			}
+			return nil
+		},
+		Make: func(h Head) ([]Row, error) {
+			row, err := n.locks.Row(lockRow.Sort, lock{Head: h, Holder: holder})
+			return []Row{row}, err
+		}})
+}
+
+// force gives the lock to a holder by a plain write.
+func (n *testNode) force(ctx context.Context, holder byte, id uint16) error {
+	_, err := n.tables.WriteOne(ctx, Write{Subject: "lock", PK: markPK,
+		Items: []Item{{Voted: func(s hlc.Stamp) ([]Row, error) {
+			row, err := n.locks.Row(lockRow.Sort, lock{Head: Head{Stamp: s, ID: [16]byte{byte(id >> 8),
+				byte(id)}},
+				Holder: holder})
+			return []Row{row}, err
+		}}}})
+	return err
+}
+
+func (n *testNode) holder(ctx context.Context) (byte, error) {
+	f, err := n.tables.FetchRow(ctx, lockRow, "lock")
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	l, _, err := Joined(f, n.locks, lockRow.Sort)
+	return l.Holder, err
+}
+
+// lockInput is an operation on the lock; lockOutput is its outcome.
+type lockInput struct {
+	kind           string // get, take, force
+	holder, expect byte
+}
+
+type lockOutput struct {
+	refused bool
+	holder  byte
+	unknown bool
+}
+
+var lockModel = porcupine.Model{
+	Init: func() any { return byte(0) },
+	Step: func(state, input, output any) (bool, any) {
+		now, in, out := state.(byte), input.(lockInput), output.(lockOutput)
+		switch in.kind {
+		case "get":
+			return out.holder == now, now
+		case "force":
+			return true, in.holder
+		}
+		holds := now == in.expect
+		if holds && (out.unknown || !out.refused) {
+			return true, in.holder
+		}
+		return out.unknown || !holds && out.refused, now
+	},
+	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v %+v", input, output) },
+}
+
+// fight lets clients on all nodes fight for the lock, while clocks are wrong, links are slow and nodes are
+// cut off. plain is whether some take it without a condition. It returns the history.
+func (c *testCluster) fight(level Consistency, plain bool) (history []porcupine.Operation) {
+	random := c.s.Rand("fight")
+	for _, n := range c.nodes {
+		n.env.SetWallOffset(time.Duration(random.Int64N(int64(2 * time.Second))))
+	}
+	var seen byte
+	for number := range 40 {
+		n, in := c.nodes[random.IntN(3)], lockInput{kind: "take", holder: byte(number + 1)}
+		switch k := random.IntN(10); {
+		case k < 4:
+			in = lockInput{kind: "get"}
+		case k < 6 && plain:
+			in.kind = "force"
+			fallthrough
+		case k < 7:
+			in.holder *= byte(random.IntN(2))
+		}
+		fresh := random.IntN(4) > 0
+		c.s.After(time.Duration(random.Int64N(int64(10*time.Second))), func() {
+			if in.kind == "take" && fresh {
+				in.expect = seen
+			}
+			n.env.Go("client", func() {
+				ctx, cancel := n.env.WithTimeout(WithConsistency(n.env.Background(), level), 4*time.Second)
+				defer cancel()
+				op := porcupine.Operation{ClientId: number, Input: in, Call: int64(c.s.Now())}
+				var out lockOutput
+				var err error
+				switch in.kind {
+				case "get":
+					out.holder, err = n.holder(ctx)
+				case "take":
+					_, err = n.take(ctx, in.holder, in.expect, uint16(number+1))
+				case "force":
+					err = n.force(ctx, in.holder, uint16(number+1))
+				}
+				op.Return = int64(c.s.Now())
+				switch {
+				case err == nil && in.kind == "get":
+					seen = out.holder
+				case err == nil:
+					seen = in.holder
+				case errors.Is(err, errHeld):
+					out.refused = true
+				case in.kind == "get" || !errors.Is(err, quorum.ErrUnknown):
+					return // nothing was learnt, or nothing happened
+				default:
+					out.unknown, op.Return = true, math.MaxInt64
+				}
+				op.Output = out
+				history = append(history, op)
+			})
+		})
+	}
+	c.trouble(random.IntN)
+	if err := c.s.Run(40 * time.Second); err != nil {
+		c.t.Fatal(err)
+	}
+	return history
+}
+
+// trouble cuts nodes off and slows links down for ten seconds.
+func (c *testCluster) trouble(random func(int) int) {
+	fail := func(err error) {
+		if err != nil {
+			c.s.Fail(err)
+		}
+	}
+	millis := func(n int) time.Duration { return time.Duration(random(n)) * time.Millisecond }
+	for range 12 {
+		from, to, at, lasts := c.nodes[random(3)].name, c.nodes[random(3)].name, millis(10_000), millis(3000)
+		if random(3) == 0 {
+			c.s.After(at, func() { fail(c.model.Isolate(from)) })
+			c.s.After(at+lasts, func() { fail(c.model.Rejoin(from)) })
+			continue
+		}
+		slow := netsim.Extra{Delay: millis(2000)}
+		c.s.After(at, func() { fail(c.model.Degrade(from, to, slow)) })
+		c.s.After(at+lasts, func() { fail(c.model.Degrade(from, to, netsim.Extra{})) })
+	}
+}
+
+// TestConditionalIsLinearizable: a row that is written under conditions only is one linearizable register,
+// also for reads of the default level. Beside plain writes that holds for monotonic reads.
+func TestConditionalIsLinearizable(t *testing.T) {
+	for _, tc := range []struct {
+		level Consistency
+		plain bool
+	}{{ReadAfterWrite, false}, {Monotonic, true}} {
+		ops, taken := 0, 0
+		for seed := range uint64(60) {
+			c := newTestCluster(t, seed, false)
+			history := c.fight(tc.level, tc.plain)
+			ops += len(history)
+			for _, op := range history {
+				if op.Input.(lockInput).kind == "take" && op.Output == (lockOutput{}) {
+					taken++
+				}
+			}
+			if got := porcupine.CheckOperationsTimeout(lockModel, history, time.Minute); got != porcupine.Ok {
+				t.Fatalf("%v, plain %v, seed %d: %s: %v", tc.level, tc.plain, seed, got, history)
+			}
+			c.s.Stop()
+		}
+		t.Logf("%v, plain %v: %d operations, %d times taken", tc.level, tc.plain, ops, taken)
+		if ops < 60*25 || taken < 60*4 {
+			t.Errorf("%d operations, %d times taken: too few to test anything", ops, taken)
+		}
+	}
+}
+
+// TestConditionalAcrossPurgeMarks checks linearizability while each replica raises its purge mark at times of
+// its own, so that concurrent writes after a deletion begin different chains.
+func TestConditionalAcrossPurgeMarks(t *testing.T) {
+	for seed := range uint64(60) {
+		c := newTestCluster(t, seed, false)
+		random, mark := c.s.Rand("purge marks"), c.stamp().Add(-time.Hour)
+		for i := range 50 {
+			n := c.nodes[random.IntN(3)]
+			c.s.After(time.Duration(i)*200*time.Millisecond, func() {
+				n.env.Go("purge", func() {
+					err := n.tables.AdoptPurge(n.env.Background(), layout.PrefixOf(markPK), mark+hlc.Stamp(i))
+					if err != nil {
+						t.Error(err)
+					}
+				})
+			})
+		}
+		history := c.fight(ReadAfterWrite, false)
+		if got := porcupine.CheckOperationsTimeout(lockModel, history, time.Minute); got != porcupine.Ok {
+			t.Fatalf("seed %d: %s: %v", seed, got, history)
+		}
+		c.s.Stop()
+	}
+}
+
+// TestConditionalRounds: an uncontended conditional write takes one round trip, and so does one whose
+// condition is false. With a node cut off it takes two.
+func TestConditionalRounds(t *testing.T) {
+	c := newTestCluster(t, 0, false)
+	c.warm()
+	take := func(n *testNode, holder, expect byte, want error, trips int) {
+		t.Helper()
+		got := c.do(n, func(ctx context.Context) {
+			if _, err := n.take(ctx, holder, expect, uint16(holder)); !errors.Is(err, want) {
+				t.Errorf("holder %d: %v, want %v", holder, err, want)
+			}
+		})
+		if got != trips {
+			t.Errorf("holder %d: %d round trips, want %d", holder, got, trips)
+		}
+	}
+	take(c.nodes[0], 1, 0, nil, 1)
+	take(c.nodes[1], 2, 0, errHeld, 2) // it has not heard of 1 yet
+	c.run(time.Second)
+	take(c.nodes[1], 2, 0, errHeld, 1)
+	take(c.nodes[1], 3, 1, nil, 1)
+	take(c.nodes[2], 4, 3, nil, 2) // it has not heard of 3 yet
+	c.run(time.Second)
+	if err := c.model.Isolate("a"); err != nil {
+		t.Fatal(err)
+	}
+	take(c.nodes[1], 5, 4, nil, 4) // 3 of them are the wait for a
+	take(c.nodes[1], 6, 4, errHeld, 1)
+}
+
+// TestConditionalMutants: without any one of the rules behind it, the history is not linearizable.
+func TestConditionalMutants(t *testing.T) {
+	for _, mutant := range []string{
+		"conditional: promises are not kept",
+		"conditional: a quorum decides a fast proposal",
+		"conditional: what is open is not finished",
+		"conditional: two values under one ballot",
+		"conditional: its own proposal is forgotten",
+		"conditional: reads ignore open proposals",
+	} {
+		if !sched.Fits(mutant) {
+			continue
+		}
+		t.Run(mutant, func(t *testing.T) {
+			for seed := range uint64(2000) {
+				c := newTestCluster(t, seed/2, false, mutant)
+				level, plain := ReadAfterWrite, false
+				if seed%2 == 1 {
+					level, plain = Monotonic, true
+				}
+				got := porcupine.CheckOperationsTimeout(lockModel, c.fight(level, plain), time.Minute)
+				c.s.Stop()
+				if got == porcupine.Illegal {
+					t.Logf("noticed by porcupine after %d histories", seed+1)
+					return
+				}
+			}
+			t.Error("no history of 2,000 is wrong")
+		})
+	}
+}
+
+// hold merges a plain write of the lock into one replica.
+func (c *testCluster) hold(n *testNode, holder byte) lock {
+	c.t.Helper()
+	l := lock{Head: Head{Stamp: c.stamp(), ID: [16]byte{holder}}, Holder: holder}
+	c.transact(n, func(tx *Tx) error { return place(tx, n.locks, "k", l) })
+	return l
+}
+
+// accept has replicas accept that a holder takes the free lock, as if the coordinator stopped then.
+func (c *testCluster) accept(holder byte, at ...*testNode) {
+	c.t.Helper()
+	b := Ballot{Stamp: c.stamp(), ID: [16]byte{holder}}
+	head := replica.State{Gone: true}.Next(0, b.Stamp, b.ID)
+	for _, n := range at {
+		c.do(n, func(ctx context.Context) {
+			row, err := n.locks.Row(lockRow.Sort, lock{Head: head, Holder: holder})
+			if err != nil {
+				c.t.Error(err)
+			}
+			resp, err := n.tables.handleDecide(ctx, n.env.Self(), &replica.Ask{Phase: replica.Accept,
+				Row:    lockRow,
+				Ballot: b, Proposal: &replica.Proposal{Head: head, Rows: []Row{row}}, Plan: c.view.Plan()})
+			if err != nil || !resp.OK {
+				c.t.Errorf("not accepted: %+v, %v", resp, err)
+			}
+		})
+	}
+}
+
+// try has a node take the free lock, and returns whether it succeeded.
+func (c *testCluster) try(n *testNode, holder byte) (taken bool) {
+	c.t.Helper()
+	c.do(n, func(ctx context.Context) {
+		_, err := n.take(ctx, holder, 0, uint16(holder)<<8)
+		if taken = err == nil; !taken && !errors.Is(err, errHeld) {
+			c.t.Errorf("holder %d: %v", holder, err)
+		}
+	})
+	return taken
+}
+
+// promise has a replica promise a ballot of a coordinator that then stops.
+func (c *testCluster) promise(n *testNode) {
+	c.t.Helper()
+	b := Ballot{Stamp: c.stamp().Add(time.Second)}
+	c.do(n, func(ctx context.Context) {
+		resp, err := n.tables.handleDecide(ctx, n.env.Self(), &replica.Ask{Phase: replica.Prepare,
+			Row: lockRow, Ballot: b, Plan: c.view.Plan()})
+		if err != nil || !resp.OK {
+			c.t.Errorf("not promised: %+v, %v", resp, err)
+		}
+	})
+}
+
+func (c *testCluster) cut(name string) {
+	c.t.Helper()
+	if err := c.model.Isolate(name); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// rival runs a story in which a second one takes the lock if a rule is broken.
+func rival(t *testing.T, mutant string, play func(c *testCluster) (second bool)) {
+	t.Helper()
+	for _, m := range sched.Variants(mutant) {
+		c := newGCCluster(t, m)
+		if got := play(c); got != (m != "") {
+			t.Errorf("with mutant %q the second one took the lock: %v", m, got)
+		}
+		c.s.Stop()
+	}
+}
+
+// TestConditionalWriteBack: a plain write reached one replica. It is the reason why a conditional write is
+// refused, so the next one must not miss it.
+func TestConditionalWriteBack(t *testing.T) {
+	c := newGCCluster(t)
+	c.hold(c.nodes[0], 1)
+	c.promise(c.nodes[1]) // so b refuses to be fast
+	c.cut("c")
+	if c.try(c.nodes[1], 2) {
+		t.Error("b took the lock that a has")
+	}
+	c.model.Clear()
+	c.run(5 * time.Second)
+	c.cut("a")
+	if c.try(c.nodes[2], 3) {
+		t.Error("c took the lock that b was refused")
+	}
+}
+
+// TestConditionalNewStore: two replicas have accepted a write, so it happened. One of them loses its store.
+// The new one takes over from the others only when the write is in their rows.
+func TestConditionalNewStore(t *testing.T) {
+	rival(t, "conditional: a new store knows no open row", func(c *testCluster) bool {
+		a, b := c.nodes[0], c.nodes[1]
+		c.guards(a, inSync)
+		c.guards(b, inSync)
+		c.accept(1, a, c.nodes[2])
+		c.empty(c.nodes[2])
+		c.resync(c.nodes[2])
+		c.cut("a")
+		return c.try(b, 2)
+	})
+}
+
+// TestConditionalAfterCollection: a plain write was deleted, and its tombstone collected. A late copy of it
+// must lose against the conditional write that came next.
+func TestConditionalAfterCollection(t *testing.T) {
+	rival(t, "conditional: creations follow nothing", func(c *testCluster) bool {
+		old := c.hold(c.nodes[0], 1)
+		c.run(time.Minute)
+		c.do(c.nodes[0], func(ctx context.Context) {
+			if err := c.nodes[0].force(ctx, 0, 2); err != nil {
+				t.Error(err)
+			}
+		})
+		c.run(time.Minute)
+		c.mustCollect(c.nodes[0], c.stamp()-1)
+		if !c.try(c.nodes[0], 3) {
+			t.Error("the lock is not free")
+		}
+		c.run(time.Second)
+		for _, n := range c.nodes {
+			c.transact(n, func(tx *Tx) error { return place(tx, n.locks, "k", old) })
+		}
+		var holder byte
+		c.do(c.nodes[1], func(ctx context.Context) { holder, _ = c.nodes[1].holder(ctx) })
+		return holder != 3
+	})
+}
+
+// TestConditionalReachesAll: a replica missed a conditional write. A monotonic read through it brings the
+// row, so that later listings find equal rows.
+func TestConditionalReachesAll(t *testing.T) {
+	c := newGCCluster(t)
+	a, missed := c.nodes[0], c.nodes[2]
+	c.cut(missed.name)
+	c.do(a, func(ctx context.Context) {
+		if _, err := a.take(ctx, 1, 0, 1); err != nil {
+			t.Error(err)
+		}
+	})
+	c.run(time.Minute)
+	c.model.Clear()
+	c.do(missed, func(ctx context.Context) {
+		if holder, err := missed.holder(WithConsistency(ctx, Monotonic)); holder != 1 || err != nil {
+			t.Errorf("%d holds it, %v", holder, err)
+		}
+	})
+	c.run(time.Second)
+	c.do(missed, func(context.Context) {
+		err := missed.tables.Local(markPK, func(r *Reader) error {
+			l, _, err := missed.locks.Get(r, lockRow.Sort)
+			if l.Holder != 1 {
+				t.Error("the replica still lacks it")
+			}
+			return err
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestConditionalBehindClock: a row was written under a condition by a node whose clock is an hour ahead. The
+// next one to write it has a right clock, and the others answer late. Its write must count all the same.
+func TestConditionalBehindClock(t *testing.T) {
+	c := newGCCluster(t)
+	ahead := Ballot{Stamp: c.stamp().Add(time.Hour), ID: [16]byte{9}}
+	l := lock{Head: Head{Stamp: 1}.Next(ahead.Stamp, ahead.ID), Holder: 1, Decided: ahead}
+	for _, n := range c.nodes {
+		c.transact(n, func(tx *Tx) error { return place(tx, n.locks, "k", l) })
+	}
+	for _, late := range []string{"b", "c"} {
+		if err := c.model.Degrade(late, "a", netsim.Extra{Delay: 4 * roundTrip}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.do(c.nodes[0], func(ctx context.Context) {
+		if _, err := c.nodes[0].take(ctx, 2, 1, 2); err != nil {
+			t.Error(err)
+		}
+	})
+	c.run(time.Second)
+	for _, n := range c.nodes {
+		c.do(n, func(ctx context.Context) {
+			if holder, err := n.holder(ctx); holder != 2 || err != nil {
+				t.Errorf("%s: %d holds it, %v", n.name, holder, err)
+			}
+		})
+	}
+}
+
+// TestConditionalListing: a listing shows a conditional write that replicas have accepted and not heard the
+// end of.
+func TestConditionalListing(t *testing.T) {
+	rival(t, "conditional: listings ignore open proposals", func(c *testCluster) (missed bool) {
+		c.accept(1, c.nodes[0], c.nodes[2])
+		c.do(c.nodes[1], func(ctx context.Context) {
+			page, err := ListRows(ctx, c.nodes[1].tables, c.nodes[1].locks, ListRequest{PK: markPK})
+			if missed = len(page.Items) != 1; err != nil {
+				t.Error(err)
+			}
+		})
+		return missed
+	})
+}
+
+// TestConditionalLeftOpen: a coordinator stopped after two replicas accepted. They finish the write by
+// themselves, and nothing stays open.
+func TestConditionalLeftOpen(t *testing.T) {
+	for _, mutant := range sched.Variants("conditional: open rows stay open") {
+		c := newTestCluster(t, 1, true, mutant)
+		c.warm()
+		c.accept(1, c.nodes[0], c.nodes[2])
+		c.run(30 * time.Second)
+		open := 0
+		for _, n := range c.nodes {
+			c.do(n, func(context.Context) {
+				err := n.tables.eachOpen(rowkey.Under(0, 0xffff), func(RowQuery, replica.Acceptor) bool {
+					open++
+					return true
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if (open > 0) != (mutant != "") {
+			t.Errorf("with mutant %q %d rows are open after half a minute", mutant, open)
+		}
+		c.s.Stop()
+	}
+}

@@ -1,0 +1,371 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+
+	"granary/core/cluster/quorum"
+	"granary/core/layout"
+	"granary/core/lib/codec"
+	"granary/core/lib/hlc"
+	"granary/netsim"
+	"granary/sim/sched"
+)
+
+// cell is a register. A write keeps its id when it is retried with a higher stamp.
+type cell struct {
+	Stamp hlc.Stamp `cbor:"1,keyasint"`
+	Write byte      `cbor:"2,keyasint"`
+}
+
+func (c cell) head() Head { return Head{Stamp: c.Stamp, ID: [16]byte{c.Write}} }
+
+func (c cell) stamp() hlc.Stamp { return c.Stamp }
+
+func (c cell) Join(o cell) cell {
+	if o.head().Compare(c.head()) > 0 {
+		return o
+	}
+	return c
+}
+
+var kindCell = codec.Register(0xf7, 1, "cell")
+
+func cellDef() Def[cell] {
+	return Def[cell]{ID: 203, Name: "cell", Kind: kindCell, Version: 1, PKLen: 1, Join: cell.Join,
+		Head: cell.head, Newest: cell.stamp,
+		Tombstone: func(c cell) bool { return c.Write >= wiped }}
+}
+
+// wiped is the least id of writes that delete the cell.
+const wiped = 200
+
+func (n *testNode) set(ctx context.Context, id byte) (hlc.Stamp, error) {
+	return n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK,
+		Items: []Item{{Voted: func(s hlc.Stamp) ([]Row, error) {
+			row, err := n.cells.Row([]byte("k"), cell{s, id})
+			return []Row{row}, err
+		}}}})
+}
+
+func (n *testNode) get(ctx context.Context) (byte, error) {
+	f, err := n.tables.Fetch(ctx, "cell", markPK, []byte("k"), "cell")
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	c, _, err := Joined(f, n.cells, []byte("k"))
+	return c.Write, err
+}
+
+// put merges a cell into one replica.
+func (c *testCluster) put(n *testNode, v cell) {
+	c.t.Helper()
+	c.transact(n, func(tx *Tx) error { return place(tx, n.cells, "k", v) })
+}
+
+// transact runs a transaction of one replica.
+func (c *testCluster) transact(n *testNode, f func(*Tx) error) {
+	c.t.Helper()
+	c.do(n, func(ctx context.Context) {
+		err := n.tables.Change(ctx, func(rows func([]byte) *Tx) error { return f(rows(markPK)) })
+		if err != nil {
+			c.t.Error(err)
+		}
+	})
+}
+
+// stamp returns the current time as a stamp.
+func (c *testCluster) stamp() hlc.Stamp { return hlc.Stamp(far(c, 0).Stamp) }
+
+// TestMonotonicRead: a write reached one replica, and a read returned it. Later reads return it too, although
+// they do not ask that replica. That costs one more round, once. Without the write-back, or at the default
+// level, later reads miss it.
+func TestMonotonicRead(t *testing.T) {
+	for _, tc := range []struct {
+		level  Consistency
+		mutant string
+		trips  int
+		after  byte
+	}{
+		{Monotonic, "", 2, 1},
+		{ReadAfterWrite, "", 1, 0},
+		{Monotonic, "monotonic: no write-back", 1, 0},
+	} {
+		if !sched.Fits(tc.mutant) {
+			continue
+		}
+		c := newTestCluster(t, 0, false, tc.mutant)
+		c.warm()
+		a, third := c.nodes[0], c.nodes[2]
+		c.put(a, cell{c.stamp(), 1})
+		read := func(n *testNode) (id byte, trips int) {
+			trips = c.do(n, func(ctx context.Context) {
+				var err error
+				if id, err = n.get(WithConsistency(ctx, tc.level)); err != nil {
+					t.Error(err)
+				}
+			})
+			return id, trips
+		}
+		if id, trips := read(a); id != 1 || trips != tc.trips {
+			t.Errorf("%v %v: saw %d after %d round trips, want 1 after %d", tc.level, tc.mutant, id, trips,
+				tc.trips)
+		}
+		if err := c.model.Isolate("a"); err != nil { // before repair gets anywhere at the default level
+			t.Fatal(err)
+		}
+		if id, _ := read(third); id != tc.after {
+			t.Errorf("%v %v: then saw %d, want %d", tc.level, tc.mutant, id, tc.after)
+		}
+	}
+}
+
+// TestMonotonicPruned: a monotonic read returns rows that it may not write back, such as block lists.
+func TestMonotonicPruned(t *testing.T) {
+	c := newTestCluster(t, 0, false)
+	c.warm()
+	a := c.nodes[0]
+	c.put(a, cell{c.stamp(), 1})
+	a.tables.PruneFetch("cell", func(f *Fetched) { Prune(f, a.cells, func([]byte) bool { return false }) })
+	trips := c.do(a, func(ctx context.Context) {
+		if got, err := a.get(WithConsistency(ctx, Monotonic)); got != 1 || err != nil {
+			t.Errorf("read %d, %v, want 1", got, err)
+		}
+	})
+	if trips != 1 {
+		t.Errorf("%d round trips for nothing to write back", trips)
+	}
+}
+
+// TestMonotonicAgreed: a monotonic read takes one round while replicas agree, also if none has the row.
+func TestMonotonicAgreed(t *testing.T) {
+	c := newTestCluster(t, 1, false)
+	c.warm()
+	for want := range byte(2) {
+		trips := c.do(c.nodes[1], func(ctx context.Context) {
+			if got, err := c.nodes[1].get(WithConsistency(ctx, Monotonic)); got != want || err != nil {
+				t.Errorf("read %d, %v, want %d", got, err, want)
+			}
+		})
+		if trips != 1 {
+			t.Errorf("%d round trips for %d", trips, want)
+		}
+		c.do(c.nodes[0], func(ctx context.Context) {
+			if _, err := c.nodes[0].set(ctx, 1); err != nil {
+				t.Error(err)
+			}
+			if err := c.nodes[0].env.Sleep(ctx, time.Second); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+// TestMonotonicZeroHead: a monotonic read does not write back a row with a zero head, as an upload has before
+// it ends. Replicas may refuse it, and no reader sees it.
+func TestMonotonicZeroHead(t *testing.T) {
+	c := newTestCluster(t, 1, false)
+	c.warm()
+	c.put(c.nodes[0], cell{})
+	trips := c.do(c.nodes[0], func(ctx context.Context) {
+		if got, err := c.nodes[0].get(WithConsistency(ctx, Monotonic)); got != 0 || err != nil {
+			t.Errorf("read %d, %v, want nothing", got, err)
+		}
+	})
+	if trips != 1 {
+		t.Errorf("%d round trips, want 1", trips)
+	}
+}
+
+// TestEventualRead: an eventual read returns the row of the nearest replica, without a round trip if that is
+// this node. If that one does not answer it asks another, and no more.
+func TestEventualRead(t *testing.T) {
+	c := newTestCluster(t, 2, false)
+	c.warm()
+	a, b := c.nodes[0], c.nodes[1]
+	c.put(b, cell{c.stamp(), 1})
+	read := func(n *testNode) (id byte, trips int) {
+		trips = c.do(n, func(ctx context.Context) {
+			var err error
+			if id, err = n.get(WithConsistency(ctx, Eventual)); err != nil {
+				t.Error(err)
+			}
+		})
+		return id, trips
+	}
+	if id, trips := read(a); id != 0 || trips != 0 {
+		t.Errorf("a read %d after %d round trips", id, trips)
+	}
+	for _, zone := range []string{"a", "c"} {
+		if err := c.model.Isolate(zone); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if id, trips := read(b); id != 1 || trips != 0 {
+		t.Errorf("b, which is alone, read %d after %d round trips", id, trips)
+	}
+}
+
+// TestConsistencyNames: the name of every level can be parsed. Other names are refused with the list.
+func TestConsistencyNames(t *testing.T) {
+	for c := ReadAfterWrite; c <= Eventual; c++ {
+		if got, err := ParseConsistency(c.String()); got != c || err != nil {
+			t.Errorf("%v: %v, %v", c, got, err)
+		}
+	}
+	if _, err := ParseConsistency("strong"); !errors.Is(err, ErrBadConsistency) {
+		t.Errorf("strong: %v", err)
+	}
+}
+
+// registerInput is an operation on the register: a write of id, or a read if that is 0.
+type registerInput struct{ id byte }
+
+var registerModel = porcupine.Model{
+	Init: func() any { return byte(0) },
+	Step: func(state, input, output any) (bool, any) {
+		if in := input.(registerInput); in.id != 0 {
+			return true, in.id
+		}
+		return state == output, state
+	},
+	DescribeOperation: func(input, output any) string {
+		if in := input.(registerInput); in.id != 0 {
+			return fmt.Sprintf("set %d", in.id)
+		}
+		return fmt.Sprintf("get %v", output)
+	},
+}
+
+// storm lets clients on all nodes set and get one register at a level. Meanwhile clocks are wrong, links are
+// slow and nodes are cut off. It returns the history.
+func (c *testCluster) storm(level Consistency) (history []porcupine.Operation) {
+	random := c.s.Rand("storm")
+	for _, n := range c.nodes {
+		n.env.SetWallOffset(time.Duration(random.Int64N(int64(2 * time.Second))))
+	}
+	fail := func(err error) {
+		if err != nil {
+			c.s.Fail(err)
+		}
+	}
+	for number := range 48 {
+		n, id := c.nodes[random.IntN(3)], byte(0)
+		if number%2 == 0 {
+			id = byte(number/2 + 1)
+		}
+		c.s.After(time.Duration(random.Int64N(int64(10*time.Second))), func() {
+			n.env.Go("client", func() {
+				ctx, cancel := n.env.WithTimeout(WithConsistency(n.env.Background(), level), 2*time.Second)
+				defer cancel()
+				op := porcupine.Operation{ClientId: number, Input: registerInput{id}, Call: int64(c.s.Now())}
+				var err error
+				if id == 0 {
+					op.Output, err = n.get(ctx)
+				} else {
+					_, err = n.set(ctx, id)
+				}
+				op.Return = int64(c.s.Now())
+				switch {
+				case err == nil:
+				case id == 0 || !errors.Is(err, quorum.ErrUnknown):
+					return // nothing was learnt, or nothing happened
+				default:
+					op.Return = int64(time.Hour) // it may happen yet
+				}
+				history = append(history, op)
+			})
+		})
+	}
+	for range 14 {
+		from, to := c.nodes[random.IntN(3)].name, c.nodes[random.IntN(3)].name
+		at := time.Duration(random.Int64N(int64(10 * time.Second)))
+		lasts := time.Duration(random.Int64N(int64(3 * time.Second)))
+		if random.IntN(3) == 0 {
+			c.s.After(at, func() { fail(c.model.Isolate(from)) })
+			c.s.After(at+lasts, func() { fail(c.model.Rejoin(from)) })
+			continue
+		}
+		slow := netsim.Extra{Delay: time.Duration(random.Int64N(int64(2 * time.Second)))}
+		c.s.After(at, func() { fail(c.model.Degrade(from, to, slow)) })
+		c.s.After(at+lasts, func() { fail(c.model.Degrade(from, to, netsim.Extra{})) })
+	}
+	if err := c.s.Run(30 * time.Second); err != nil {
+		c.t.Fatal(err)
+	}
+	return history
+}
+
+// TestMonotonicIsLinearizable: at the monotonic level a row is one linearizable register. porcupine compares
+// writes by their id, so a write that is retried with a higher stamp is the same write.
+func TestMonotonicIsLinearizable(t *testing.T) {
+	ops := 0
+	for seed := range uint64(40) {
+		c := newTestCluster(t, seed, false)
+		history := c.storm(Monotonic)
+		ops += len(history)
+		if got := porcupine.CheckOperationsTimeout(registerModel, history, time.Minute); got != porcupine.Ok {
+			t.Fatalf("seed %d: %s: %v", seed, got, history)
+		}
+	}
+	if ops < 40*25 {
+		t.Errorf("%d operations of %d: the storm lets too few through to test anything", ops, 40*48)
+	}
+}
+
+// TestMonotonicMutants: without any one of the rules behind it, the history is not linearizable.
+func TestMonotonicMutants(t *testing.T) {
+	for _, tc := range []struct {
+		name   string
+		level  Consistency
+		mutant string
+	}{
+		{"default level", ReadAfterWrite, ""},
+		{"no write-back", Monotonic, "monotonic: no write-back"},
+		{"hedged retry", Monotonic, "monotonic: hedged retry"},
+	} {
+		if !sched.Fits(tc.mutant) {
+			continue
+		}
+		t.Run(tc.name, func(t *testing.T) {
+			for seed := range uint64(400) {
+				c := newTestCluster(t, seed, false, tc.mutant)
+				got := porcupine.CheckOperationsTimeout(registerModel, c.storm(tc.level), time.Minute)
+				c.s.Stop()
+				if got == porcupine.Illegal {
+					t.Logf("noticed by porcupine after %d seeds", seed+1)
+					return
+				}
+			}
+			t.Error("no seed of 400 noticed")
+		})
+	}
+}
+
+// TestMonotonicReadOfTwo: one of two replicas answers a read, and so agrees with itself. The read still
+// writes its row back to the other before it returns.
+func TestMonotonicReadOfTwo(t *testing.T) {
+	for mutant, want := range map[string]byte{"": 1, "monotonic: no write-back": 0} {
+		if !sched.Fits(mutant) {
+			continue
+		}
+		c := newTestCluster(t, 0, false, mutant)
+		c.warm()
+		c.view.Live = []layout.Set{layout.Majority(1, c.view.Live[0].Nodes[:2])}
+		c.put(c.nodes[0], cell{c.stamp(), 1})
+		for at, want := range []byte{1, want} {
+			n := c.nodes[at]
+			c.do(n, func(ctx context.Context) {
+				if id, err := n.get(WithConsistency(ctx, Monotonic)); id != want || err != nil {
+					t.Errorf("mutant %q: %s saw %d, %v, want %d", mutant, n.name, id, err, want)
+				}
+			})
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package table
+
+import (
+	"context"
+	"errors"
+
+	"granary/core/cluster/quorum"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+)
+
+// methodDecide goes from a coordinator to a replica: it prepares, proposes or tells what follows the present
+// state of a row, and returns the row (conditional writes, CASPaxos).
+var methodDecide = rpc.NewMethod[replica.Ask, fetchResponse]("table.decide", rpc.Meta)
+
+func (t *Tables) handleDecide(ctx context.Context, from rt.NodeID, req *replica.Ask) (*fetchResponse, error) {
+	resp := &fetchResponse{}
+	read := func(r *Reader) (err error) {
+		*resp = fetchResponse{}
+		if req.Phase == replica.Learn {
+			return nil
+		}
+		if resp.Rows, err = t.query(r, req.Row.Query); err == nil {
+			resp.Purged, err = r.Purged()
+		}
+		return err
+	}
+	p, err := t.Decide(ctx, req, t.stampMax(req.Over), read)
+	var refusal *Refusal
+	if errors.As(err, &refusal) {
+		return &fetchResponse{Code: refusal.Code, Msg: refusal.Msg}, nil
+	}
+	if err != nil {
+		return nil, t.Suspect(from, err)
+	}
+	resp.Promise = p
+	return resp, nil
+}
+
+// answerOfDecide is a reply to an Ask as a vote. A refused ballot is too old: a higher one may be
+// accepted.
+func answerOfDecide(reply quorum.Reply[*fetchResponse]) quorum.Answer {
+	v := reply.Value
+	switch {
+	case reply.Err != nil && certain(reply.Err):
+		return quorum.Answer{Vote: quorum.Refused, Err: reply.Err}
+	case reply.Err != nil:
+		return quorum.Answer{Vote: quorum.Failed, Err: reply.Err}
+	case v.Code != "":
+		return quorum.Answer{Vote: quorum.Refused, Err: &Refusal{Code: v.Code, Msg: v.Msg}}
+	case !v.OK:
+		return quorum.Answer{Vote: quorum.TooOld, Head: v.Promised.Stamp}
+	case v.InSync:
+		return quorum.Answer{Vote: quorum.Newest}
+	}
+	return quorum.Answer{Vote: quorum.Stored}
+}

@@ -1,0 +1,544 @@
+package table
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/layout"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+	"granary/core/store/table/gc"
+	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
+	"granary/sim/sched"
+)
+
+// testKeep is how old tombstones must be in these stories, and testWait how long a GC watermark waits.
+const (
+	testKeep = 10 * time.Minute
+	testWait = 30 * time.Minute
+)
+
+// newGCCluster has three nodes that collect what is older than testKeep when they are told to.
+func newGCCluster(t *testing.T, mutants ...string) *testCluster {
+	c := newTestCluster(t, 2, false, mutants...)
+	c.warm()
+	return c
+}
+
+// group are all nodes, with the prefix of the cells.
+func (c *testCluster) group() gc.Group {
+	return gc.Group{Set: c.view.Live[0], Prefixes: []layout.Prefix{layout.PrefixOf(markPK)}}
+}
+
+// collect has a node make a GC round up to a stamp. Then all nodes remove their tombstones.
+func (c *testCluster) collect(n *testNode, at hlc.Stamp) (err error) {
+	c.do(n, func(ctx context.Context) { err = n.tables.collector.Round(ctx, []gc.Group{c.group()}, at) })
+	c.drop(c.nodes)
+	return err
+}
+
+// drop has nodes remove the tombstones up to their GC watermark, as if it had waited for long.
+func (c *testCluster) drop(at []*testNode) {
+	for _, n := range at {
+		for range 2 { // an older watermark may wait first
+			n.waited += time.Hour
+			c.do(n, func(ctx context.Context) {
+				if err := n.tables.collector.Purge(ctx, layout.PrefixOf(markPK)); err != nil {
+					c.t.Error(err)
+				}
+			})
+		}
+	}
+}
+
+// must is collect without an error.
+func (c *testCluster) mustCollect(n *testNode, at hlc.Stamp) {
+	c.t.Helper()
+	if err := c.collect(n, at); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// write is a write of the cell that succeeds.
+func (c *testCluster) write(n *testNode, id byte) (stamp hlc.Stamp) {
+	c.t.Helper()
+	c.do(n, func(ctx context.Context) {
+		var err error
+		if stamp, err = n.set(ctx, id); err != nil {
+			c.t.Error(err)
+		}
+	})
+	c.run(time.Second)
+	return stamp
+}
+
+func (c *testCluster) run(d time.Duration) {
+	c.t.Helper()
+	if err := c.s.Run(d); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// holds is the write that a node has in the cell, 0 if there is no row.
+func (c *testCluster) holds(n *testNode) (id byte) {
+	c.do(n, func(context.Context) {
+		err := n.tables.Local(markPK, func(r *Reader) error {
+			v, _, err := n.cells.Get(r, []byte("k"))
+			id = v.Write
+			return err
+		})
+		if err != nil {
+			c.t.Error(err)
+		}
+	})
+	return id
+}
+
+// all is holds of all nodes.
+func (c *testCluster) all() (ids []byte) {
+	for _, n := range c.nodes {
+		ids = append(ids, c.holds(n))
+	}
+	return ids
+}
+
+// gcState is that of a node under the prefix of the cells.
+func (c *testCluster) gcState(n *testNode) (f replica.GCState) {
+	c.do(n, func(context.Context) {
+		err := n.store.View(func(r kv.Reader) (err error) {
+			f, err = replica.ReadGCState(r, layout.PrefixOf(markPK))
+			return err
+		})
+		if err != nil {
+			c.t.Error(err)
+		}
+	})
+	return f
+}
+
+// comes brings a row to a node as a message does that was long on its way, and returns the vote.
+func (c *testCluster) comes(n *testNode, v cell, how writeRequest) (vote quorum.Vote) {
+	c.do(n, func(ctx context.Context) {
+		row, err := n.cells.Row([]byte("k"), v)
+		if err != nil {
+			c.t.Error(err)
+			return
+		}
+		how.PK, how.Items = markPK, [][]Row{{row}}
+		if how.Plan == (migration.Plan{}) {
+			how.Plan = c.view.Plan()
+		}
+		resp, err := n.tables.handleWrite(ctx, n.env.Self(), &how)
+		if err != nil {
+			c.t.Error(err)
+			return
+		}
+		vote = resp.Answers[0].Vote.vote()
+	})
+	return vote
+}
+
+// compare makes two nodes equal, as anti-entropy does.
+func (c *testCluster) compare(from, with *testNode) {
+	c.do(from, func(ctx context.Context) {
+		if err := from.sync(ctx, with); err != nil {
+			c.t.Error(err)
+		}
+	})
+}
+
+func (n *testNode) sync(ctx context.Context, with *testNode) error {
+	_, err := n.tables.Sync(ctx, with.env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)}, migration.Source{},
+		func(context.Context, int) error { return nil })
+	return err
+}
+
+// empty gives a node a new store in the place of a lost one.
+func (c *testCluster) empty(n *testNode) {
+	c.transact(n, func(tx *Tx) error {
+		kv.DeleteRange(tx.Records(), []byte{0}, []byte{0xff})
+		migration.Guard{Newest: 1, ReadFence: 1, Replacement: true}.Put(tx.Records())
+		return nil
+	})
+}
+
+// takeOver has a node take spans over from another, resting a minute after the first message, and returns
+// while it rests.
+func (c *testCluster) takeOver(n, from *testNode, spans []rowkey.Range) {
+	rests := 0
+	n.env.Go("take over", func() {
+		_, err := n.tables.TakeOver(n.env.Background(), from.env.Self(), spans,
+			migration.Source{Fenced: 1, Synced: 1}, func(ctx context.Context, _ int) error {
+				if rests++; rests > 1 {
+					return nil
+				}
+				return n.env.Sleep(ctx, time.Minute)
+			})
+		if err != nil {
+			c.t.Error(err)
+		}
+	})
+	if err := c.s.RunUntil(time.Minute, func() bool { return rests > 0 }); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// resync has a node take over from both others, and be in sync.
+func (c *testCluster) resync(n *testNode) {
+	for _, other := range c.nodes {
+		if other == n {
+			continue
+		}
+		c.do(n, func(ctx context.Context) {
+			_, err := n.tables.TakeOver(ctx, other.env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
+				migration.Source{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
+			if err != nil {
+				c.t.Error(err)
+			}
+		})
+	}
+	c.guards(n, inSync)
+}
+
+var inSync = migration.Guard{Newest: 1, ReadFence: 1, Since: 1, Synced: 1}
+
+// TestRoundWithoutItsEnd: a replica is away when the watermarks rise. The node that made the round leaves its
+// own where it is. So its next pass makes another round.
+func TestRoundWithoutItsEnd(t *testing.T) {
+	for _, mutant := range sched.Variants("gc: a round that did not end is forgotten") {
+		if again := endsLater(t, mutant); again != (mutant == "") {
+			t.Errorf("mutant %q: another round: %v", mutant, again)
+		}
+	}
+}
+
+// endsLater reports whether a round that missed one replica at its end is made again.
+func endsLater(t *testing.T, mutant string) bool {
+	c := newGCCluster(t, mutant)
+	a, b, away := c.nodes[0], c.nodes[1], c.nodes[2]
+	c.write(a, wiped)
+	c.run(3 * testKeep)
+	at := c.stamp().Add(-testKeep)
+	c.do(a, func(ctx context.Context) {
+		gc, g := a.tables.collector, c.group()
+		if err := errors.Join(gc.Close(ctx, g, 7, at), gc.Level(ctx, g)); err != nil {
+			t.Error(err)
+		}
+	})
+	if err := c.model.Isolate(away.name); err != nil {
+		t.Fatal(err)
+	}
+	c.do(a, func(ctx context.Context) {
+		_ = a.tables.collector.Raise(ctx, c.group(), 7, at)
+	})
+	if c.gcState(b).Watermark != at || c.gcState(away).Watermark != 0 {
+		t.Fatalf("no story: %+v, %+v", c.gcState(b), c.gcState(away))
+	}
+	c.model.Clear()
+	c.run(time.Minute)
+	c.do(a, func(ctx context.Context) {
+		if err := a.tables.collector.Pass(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+	return c.gcState(away).Watermark > at
+}
+
+// TestCopiedWatermark: a replica that copied its rows waits for a GC round before it deletes what they had.
+func TestCopiedWatermark(t *testing.T) {
+	for _, mutant := range sched.Variants("gc: a copied watermark counts") {
+		c := newGCCluster(t, mutant)
+		a, copied := c.nodes[0], c.nodes[2]
+		c.write(a, wiped)
+		c.mustCollect(a, c.stamp()-1)
+		c.empty(copied)
+		c.resync(copied)
+		if gc := c.gcState(copied); gc.Purged == 0 || gc.Final() != (mutant != "") {
+			t.Errorf("mutant %q: after the copy: %+v", mutant, gc)
+		}
+		c.write(a, 1)
+		c.mustCollect(a, c.stamp()-1)
+		if gc := c.gcState(copied); !gc.Final() {
+			t.Errorf("mutant %q: after a GC round: %+v", mutant, gc)
+		}
+	}
+}
+
+// TestDeletionMarkersGo: a node that looks finds a marker that is old enough, and all replicas drop it; not
+// one that is younger, nor what is there. A read finds nothing, in one round, while only some have dropped
+// it. The next write is one round, and seen.
+func TestDeletionMarkersGo(t *testing.T) {
+	c := newGCCluster(t)
+	a := c.nodes[0]
+	pass := func(n *testNode) {
+		c.do(n, func(ctx context.Context) {
+			if err := n.tables.collector.Pass(ctx); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	c.write(a, 1)
+	deleted := c.write(a, wiped)
+	for _, n := range c.nodes {
+		pass(n)
+	}
+	if got := c.all(); !slices.Equal(got, []byte{wiped, wiped, wiped}) {
+		t.Fatalf("a young marker: %v", got)
+	}
+	c.run(testKeep * 9 / 8)
+	for _, n := range c.nodes {
+		pass(n)
+	}
+	if f := c.gcState(a); f != (replica.GCState{Prefix: f.Prefix}) {
+		t.Fatalf("a GC round for a tombstone that is too young: %+v", f)
+	}
+	c.run(testKeep * 3 / 2)
+	for _, n := range c.nodes {
+		pass(n)
+	}
+	if f := c.gcState(a); f.Watermark < deleted || f.Closed < f.Watermark {
+		t.Fatalf("GC state %+v, deleted at %v", f, deleted)
+	}
+	for range 2 { // not before who polls has looked again
+		if got := c.all(); !slices.Equal(got, []byte{wiped, wiped, wiped}) {
+			t.Fatalf("removed as soon as the watermark rose: %v", got)
+		}
+		c.run(time.Hour / 4)
+		for _, n := range c.nodes {
+			pass(n)
+		}
+	}
+	c.put(a, cell{deleted, wiped}) // it has not come to it yet
+	repairs := c.s.Sometimes()["read repair"]
+	trips := c.do(a, func(ctx context.Context) {
+		if id, err := a.get(WithConsistency(ctx, Monotonic)); err != nil || id != wiped {
+			t.Errorf("read %d, %v", id, err)
+		}
+	})
+	c.do(a, func(ctx context.Context) {
+		page, err := ListRows(ctx, a.tables, a.cells, ListRequest{PK: markPK})
+		if err != nil || len(page.Items) != 1 || len(page.Diverged) > 0 { // cells show what is gone
+			t.Errorf("listed %+v, %v", page, err)
+		}
+		part, err := RangeRows(ctx, a.tables, a.cells, RangeRequest{PK: markPK})
+		if err != nil || len(part.Rows) != 1 {
+			t.Errorf("in the range: %+v, %v", part, err)
+		}
+	})
+	c.run(time.Minute)
+	if trips != 1 || c.holds(c.nodes[1]) != 0 || c.holds(c.nodes[2]) != 0 {
+		t.Errorf("read in %d rounds; now they hold %v", trips, c.all())
+	}
+	if n := c.s.Sometimes()["read repair"] - repairs; n > 0 {
+		t.Errorf("%d repairs of what all have known", n)
+	}
+	c.compare(a, c.nodes[1])
+	if got := c.all(); !slices.Equal(got, []byte{0, 0, 0}) {
+		t.Errorf("a replica that has dropped it was offered it: %v", got)
+	}
+	trips = c.do(c.nodes[2], func(ctx context.Context) {
+		if _, err := c.nodes[2].set(ctx, 2); err != nil {
+			t.Error(err)
+		}
+	})
+	c.run(time.Minute)
+	if got := c.all(); trips != 1 || !slices.Equal(got, []byte{2, 2, 2}) {
+		t.Errorf("written in %d rounds: %v", trips, got)
+	}
+	if c.s.Sometimes()["tombstones went"] == 0 {
+		t.Error("nothing was dropped")
+	}
+}
+
+// TestVotesOnOldRows: a replica votes newest for two kinds of rows that are older than its closed timestamp:
+// collected tombstones, and rows that it has already. It takes others from no reader. So a monotonic read
+// asks it to pull them.
+func TestVotesOnOldRows(t *testing.T) {
+	c := newGCCluster(t)
+	a, b := c.nodes[0], c.nodes[1]
+	deleted := cell{c.write(a, wiped), wiped}
+	c.run(time.Minute)
+	c.mustCollect(a, deleted.Stamp+1)
+	if v := c.comes(b, deleted, writeRequest{Back: true}); v != quorum.Newest || c.holds(b) != 0 {
+		t.Errorf("a collected tombstone: %v, holds %d", v, c.holds(b))
+	}
+	old := cell{c.stamp(), 1}
+	c.put(a, old)
+	c.run(time.Minute)
+	c.do(a, func(ctx context.Context) {
+		err := a.tables.collector.Close(ctx, c.group(), 7, old.Stamp)
+		if err != nil {
+			t.Error(err)
+		}
+	})
+	for _, how := range []writeRequest{{Back: true}, {Merge: true}, {}} {
+		if v := c.comes(b, old, how); v != quorum.TooOld || c.holds(b) != 0 {
+			t.Errorf("a row that is not here, %+v: %v, holds %d", how, v, c.holds(b))
+		}
+	}
+	c.do(a, func(ctx context.Context) {
+		if id, err := a.get(WithConsistency(ctx, Monotonic)); err != nil || id != 1 {
+			t.Errorf("read %d, %v", id, err)
+		}
+	})
+	if v := c.comes(b, old, writeRequest{}); v != quorum.Newest || c.holds(b) != 1 {
+		t.Errorf("after a monotonic read: %v, holds %d", v, c.holds(b))
+	}
+}
+
+// TestSurplusForgetsGCState: a row that a node removes because it belongs to others is not deleted.
+func TestSurplusForgetsGCState(t *testing.T) {
+	c := newGCCluster(t)
+	n := c.nodes[0]
+	old := c.write(n, 1)
+	c.run(time.Minute)
+	c.mustCollect(n, old+1)
+	c.guards(n, migration.Guard{Newest: 2, Synced: 2})
+	c.do(n, func(ctx context.Context) {
+		if dropped, err := n.tables.DropSurplus(ctx, 0, 0xffff, 2, 100); err != nil || dropped == 0 {
+			t.Errorf("dropped %d, %v", dropped, err)
+		}
+	})
+	if f := c.gcState(n); f != (replica.GCState{Prefix: f.Prefix}) {
+		t.Errorf("it still says %+v", f)
+	}
+	how := writeRequest{Merge: true, Plan: migration.Plan{Newest: 2, Anchor: 2}}
+	if v := c.comes(n, cell{old, 1}, how); v == quorum.TooOld || c.holds(n) != 1 {
+		t.Errorf("brought again: %v, %v", v, c.all())
+	}
+}
+
+// TestGlobalCopyBringsNoGCState: a node that copies the global tables copies no objects. So it must not take
+// missing ones for deleted.
+func TestGlobalCopyBringsNoGCState(t *testing.T) {
+	c := newTestCluster(t, 2, true)
+	a, b, p := c.nodes[0], c.nodes[1], layout.PrefixOf(GlobalPK())
+	c.do(a, func(ctx context.Context) {
+		err := a.tables.AdoptGCStates(ctx, []replica.GCState{{Prefix: p, Closed: 9, Watermark: 9}}, true)
+		if err != nil {
+			t.Error(err)
+		}
+	})
+	c.takeOver(b, a, b.tables.GlobalRanges())
+	c.run(2 * time.Minute)
+	c.do(b, func(context.Context) {
+		err := b.store.View(func(r kv.Reader) error {
+			if f, err := replica.ReadGCState(r, p); f.Watermark != hlc.Stamp(0) || err != nil {
+				t.Errorf("%+v, %v", f, err)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestNewRowsReadNoGCState: a row that is newer than all closed timestamps of a node is stored without a look
+// at the GC state. An older one needs one look.
+func TestNewRowsReadNoGCState(t *testing.T) {
+	c := newGCCluster(t)
+	n := c.nodes[0]
+	closed := c.stamp()
+	c.mustCollect(n, closed)
+	looks := func(v cell, origin Origin) int {
+		counted := &looking{Store: n.store}
+		c.do(n, func(ctx context.Context) {
+			rows := replica.NewStore(replica.StoreConfig{Env: n.env, KV: counted, Clock: n.tables.clock,
+				Registry: n.tables.Registry()})
+			row, err := n.cells.Row([]byte("k"), v)
+			if err = errors.Join(err, n.tables.Prepare(ctx), rows.Prepare(ctx)); err != nil {
+				t.Error(err)
+			}
+			_, err = rows.Merge(ctx, Batch{PK: markPK, Items: [][]Row{{row}}, Origin: origin,
+				StampMax: hlc.StampMax})
+			if err != nil && !errors.Is(err, errUndo) {
+				t.Error(err)
+			}
+		})
+		return counted.looks
+	}
+	if got := looks(cell{closed + 1, 1}, Coordinator); got != 0 {
+		t.Errorf("a new row: %d looks", got)
+	}
+	for _, origin := range []Origin{Coordinator, WriteBack} {
+		if got := looks(cell{closed - 1, 1}, origin); got != 1 {
+			t.Errorf("an old row, origin %d: %d looks", origin, got)
+		}
+	}
+}
+
+// looking is a store that counts looks at GC states, and undoes all updates of rows.
+type looking struct {
+	kv.Store
+	looks int
+}
+
+func (l *looking) Update(ctx context.Context, f func(kv.Writer) error) error {
+	return l.Store.Update(ctx, func(w kv.Writer) error {
+		if err := f(lookingWriter{w, l}); err != nil {
+			return err
+		}
+		return errUndo
+	})
+}
+
+type lookingWriter struct {
+	kv.Writer
+	l *looking
+}
+
+func (w lookingWriter) Get(key []byte) []byte {
+	if bytes.HasPrefix(key, []byte("\x01table/gc/")) {
+		w.l.looks++
+	}
+	return w.Writer.Get(key)
+}
+
+// BenchmarkApply is a row that comes where there is none: newer than all closed timestamps, and older,
+// brought by a replica.
+func BenchmarkApply(b *testing.B) {
+	t := new(testing.T)
+	c := newGCCluster(t)
+	n := c.nodes[0]
+	closed := c.stamp()
+	c.do(n, func(ctx context.Context) {
+		if err := n.tables.collector.Close(ctx, c.group(), 1, closed); err != nil {
+			b.Error(err)
+		}
+	})
+	for _, name := range []string{"new", "old"} {
+		stamp := map[string]hlc.Stamp{"new": closed + 1, "old": closed - 1}[name]
+		b.Run(name, func(b *testing.B) {
+			c.do(n, func(ctx context.Context) {
+				if err := n.tables.Prepare(ctx); err != nil {
+					b.Error(err)
+				}
+				row, err := n.cells.Row([]byte("k"), cell{stamp, 1})
+				if err != nil {
+					b.Error(err)
+				}
+				for b.Loop() {
+					err := n.tables.Change(ctx, func(rows func([]byte) *Tx) error {
+						if _, err := rows(markPK).Offer(AntiEntropy, []Row{row}); err != nil {
+							return err
+						}
+						return errUndo
+					})
+					if err == nil {
+						b.Error("not undone")
+					}
+				}
+			})
+		})
+	}
+}
+
+var errUndo = errors.New("undo")

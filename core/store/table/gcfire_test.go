@@ -1,0 +1,221 @@
+package table
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+	"granary/core/rt"
+)
+
+// fire is a cell that is written, deleted and collected in random order. Meanwhile a replica misses each
+// write, stores are lost or rolled back, and everything that was ever written comes again.
+type fire struct {
+	*testCluster
+	r    *rand.Rand
+	log  []string
+	past []cell    // whatever was sent
+	last cell      // acknowledged
+	lost *testNode // whose store is not in sync
+	// images are stores as they were once, by node.
+	images map[*testNode]map[string][]byte
+	round  uint64
+	at     hlc.Stamp
+	stage  int
+}
+
+func (f *fire) say(format string, args ...any) {
+	f.log = append(f.log, fmt.Sprintf("%v ", f.s.Now())+fmt.Sprintf(format, args...))
+}
+
+// sound is a node that is in sync.
+func (f *fire) sound() *testNode {
+	for {
+		if n := f.nodes[f.r.IntN(3)]; n != f.lost {
+			return n
+		}
+	}
+}
+
+// write writes or deletes at two replicas, with a slow clock in some cases, and stamps again until both are
+// clean.
+func (f *fire) write() {
+	id := byte(len(f.past)%190 + 1)
+	if f.r.IntN(5) < 3 {
+		id = wiped + byte(f.r.IntN(50))
+	}
+	a, b := f.sound(), f.sound()
+	for a == b {
+		b = f.sound()
+	}
+	slow := time.Duration(max(0, f.r.IntN(80)-60)) * time.Second
+	for stamp := f.stamp().Add(-slow); ; stamp = f.stamp() {
+		v := cell{stamp, id}
+		x, y := f.comes(a, v, writeRequest{}), f.comes(b, v, writeRequest{})
+		f.say("%v written at %s, %s: %v, %v", v, a.name, b.name, x, y)
+		if f.past = append(f.past, v); x == quorum.Newest && y == quorum.Newest {
+			f.last = v
+			return
+		}
+		f.run(time.Millisecond)
+	}
+}
+
+// read expects what was acknowledged last.
+func (f *fire) read() {
+	n, level := f.sound(), []Consistency{ReadAfterWrite, Monotonic}[f.r.IntN(2)]
+	f.do(n, func(ctx context.Context) {
+		id, err := n.get(WithConsistency(ctx, level))
+		f.say("%s reads %d, %v", n.name, id, err)
+		if want := f.last.Write; err != nil || id != want && !(want >= wiped && id == 0) {
+			f.t.Errorf("%s read %d, %v, want %d", n.name, id, err, want)
+		}
+	})
+}
+
+// again brings what was sent once, as a message does that was long on its way.
+func (f *fire) again() {
+	if len(f.past) == 0 {
+		return
+	}
+	n, v := f.nodes[f.r.IntN(3)], f.past[f.r.IntN(len(f.past))]
+	how := []writeRequest{{}, {Back: true}, {Merge: true}}[f.r.IntN(3)]
+	f.say("%v comes to %s, back %v, merge %v: %v", v, n.name, how.Back, how.Merge, f.comes(n, v, how))
+}
+
+// collects makes the next step of a GC round. The watermark need not rise everywhere.
+func (f *fire) collects() {
+	n, group := f.sound(), f.group()
+	var err error
+	f.do(n, func(ctx context.Context) {
+		switch k := n.tables.collector; f.stage {
+		case 0:
+			f.round, f.at = f.round+1, f.stamp().Add(-time.Duration(1+f.r.IntN(20))*time.Second)
+			err = k.Close(ctx, group, f.round, f.at)
+		case 1:
+			err = k.Level(ctx, group)
+		}
+	})
+	for _, m := range f.nodes {
+		if f.stage == 2 && f.r.IntN(3) > 0 {
+			f.do(m, func(ctx context.Context) {
+				group.Set.Nodes = []rt.NodeID{m.env.Self()}
+				err := m.tables.collector.Raise(ctx, group, f.round, f.at)
+				f.say("%s raises its watermark: %v", m.name, err)
+			})
+			f.drop([]*testNode{m})
+		}
+	}
+	f.say("%s: step %d of GC round %d up to %v: %v", n.name, f.stage, f.round, f.at, err)
+	if f.stage = (f.stage + 1) % 3; err != nil {
+		f.stage = 0
+	}
+	f.run(WriteTimeout)
+}
+
+// loses gives a node an empty store, or one as it was once, in the place of its own.
+func (f *fire) loses() {
+	n := f.sound()
+	image := f.images[n]
+	if f.r.IntN(2) == 0 {
+		image = nil
+	}
+	f.empty(n)
+	f.do(n, func(ctx context.Context) {
+		err := n.store.Update(ctx, func(w kv.Writer) error {
+			for k, v := range image {
+				w.Put([]byte(k), v)
+			}
+			migration.Guard{Newest: 1, ReadFence: 1, Replacement: true}.Put(w)
+			return nil
+		})
+		if err := errors.Join(err, n.tables.Prepare(ctx)); err != nil {
+			f.t.Error(err)
+		}
+	})
+	f.lost = n
+	f.say("%s loses its store, set back: %v", n.name, image != nil)
+	f.run(WriteTimeout)
+}
+
+// returns has the lost store in sync again; if there is none, it keeps an image of a store.
+func (f *fire) returns() {
+	if f.lost != nil {
+		f.resync(f.lost)
+		f.say("%s is in sync again", f.lost.name)
+		f.lost = nil
+		return
+	}
+	n, image := f.sound(), map[string][]byte{}
+	f.do(n, func(context.Context) {
+		err := n.store.View(func(r kv.Reader) error {
+			r.Ascend([]byte{0}, []byte{0xff}, func(k, v []byte) bool {
+				image[string(k)] = bytes.Clone(v)
+				return true
+			})
+			return nil
+		})
+		if err != nil {
+			f.t.Error(err)
+		}
+	})
+	f.images[n] = image
+}
+
+func (f *fire) step() {
+	switch n := f.r.IntN(30); {
+	case n < 3:
+		f.write()
+	case n < 7:
+		f.read()
+	case n < 13:
+		f.again()
+	case n < 15:
+		f.compare(f.nodes[n-13], f.nodes[2])
+	case n < 26:
+		f.collects()
+	case n < 27 && f.lost == nil:
+		f.loses()
+	default:
+		f.returns()
+	}
+}
+
+// TestCollectionUnderFire: whatever happens to its replicas, a cell is what was acknowledged last.
+func TestCollectionUnderFire(t *testing.T) {
+	for seed := range uint64(12) {
+		f := &fire{testCluster: newGCCluster(t), r: rand.New(rand.NewPCG(seed, 0)),
+			images: map[*testNode]map[string][]byte{}}
+		for _, n := range f.nodes {
+			f.guards(n, inSync)
+		}
+		f.run(time.Minute)
+		for range 100 {
+			if f.step(); t.Failed() {
+				break
+			}
+		}
+		if f.lost != nil {
+			f.returns()
+		}
+		f.run(time.Second)
+		f.mustCollect(f.nodes[0], f.stamp()-1)
+		want := f.last.Write
+		if want >= wiped {
+			want = 0
+		}
+		if got := f.all(); t.Failed() || !slices.Equal(got, []byte{want, want, want}) {
+			t.Fatalf("seed %d: in the end %v, want %d, after\n%s", seed, got, want, strings.Join(f.log, "\n"))
+		}
+	}
+}

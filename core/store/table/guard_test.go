@@ -1,0 +1,295 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+	"granary/core/rt"
+	"granary/core/store/table/rowkey"
+	"granary/sim/sched"
+)
+
+// guards sets the layouts that a node knows.
+func (c *testCluster) guards(n *testNode, g migration.Guard) {
+	c.t.Helper()
+	c.do(n, func(ctx context.Context) {
+		if err := n.store.Update(ctx, func(w kv.Writer) error { g.Put(w); return nil }); err != nil {
+			c.t.Error(err)
+		}
+	})
+}
+
+// changeLayout begins a migration from a to other nodes.
+func (c *testCluster) changeLayout(to string) {
+	set := layout.Set{}
+	for i, n := range c.nodes {
+		if strings.Contains(to, n.name[:1]) {
+			set.Nodes = append(set.Nodes, n.env.Self())
+		}
+		c.guards(n, migration.Guard{Newest: 2, Synced: uint64(max(0, 1-i))})
+	}
+	old, newest := layout.Majority(1, c.view.Live[0].Nodes[:1]), layout.Majority(2, set.Nodes)
+	c.view = migration.View{Layout: 2, Live: []layout.Set{old, newest}}
+	c.learn = func() { c.view = migration.View{Layout: 2, Live: []layout.Set{newest}} }
+}
+
+// retireLayout ends the migration: the new nodes are in sync, and a is read-fenced.
+func (c *testCluster) retireLayout() {
+	for _, n := range c.nodes {
+		c.guards(n, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
+	}
+	c.learn()
+}
+
+// change is a step-by-step story of a layout change. Nodes 0 and 1 are the old set; nodes 1 and 2 are the new
+// one, and node 2 is new. Writers are at node 0, which knows only the old layout.
+type change struct {
+	*testCluster
+	before, both, after migration.View
+}
+
+func newChange(t *testing.T, mutants ...string) *change {
+	c := &change{testCluster: newTestCluster(t, 1, false, mutants...)}
+	ids := c.view.Live[0].Nodes
+	before, after := layout.Majority(1, ids[:2]), layout.Majority(2, ids[1:])
+	c.before = migration.View{Layout: 1, Live: []layout.Set{before}}
+	c.both = migration.View{Layout: 2, Live: []layout.Set{before, after}}
+	c.after = migration.View{Layout: 2, Live: []layout.Set{after}}
+	c.view = c.before
+	for _, n := range c.nodes[:2] {
+		c.guards(n, migration.Guard{Newest: 1, Synced: 1})
+	}
+	c.guards(c.nodes[2], migration.Guard{Newest: 2})
+	return c
+}
+
+// put writes a mark with a view and reports whether it was acknowledged.
+func (c *change) put(v migration.View, name string) (err error) {
+	c.view = v
+	n := c.nodes[0]
+	c.do(n, func(ctx context.Context) {
+		item := Item{Voted: func(s hlc.Stamp) ([]Row, error) {
+			row, err := n.marks.Row([]byte(name), mark{Stamp: uint64(s)})
+			return []Row{row}, err
+		}}
+		ctx, cancel := n.env.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		_, err = n.tables.WriteOne(ctx, Write{Subject: name, PK: markPK, Items: []Item{item}})
+	})
+	return err
+}
+
+// take copies the rows of an old replica to node 2.
+func (c *change) take(from int) (err error) {
+	c.do(c.nodes[2], func(ctx context.Context) {
+		peer := c.nodes[from].env.Self()
+		_, err = c.nodes[2].tables.TakeOver(ctx, peer, []rowkey.Range{rowkey.Under(0, 0xffff)},
+			migration.Source{Fenced: 2, Synced: 1}, func(context.Context, int) error { return nil })
+	})
+	return err
+}
+
+// has reports whether node 2 has a mark.
+func (c *change) has(name string) (has bool) {
+	n := c.nodes[2]
+	c.do(n, func(context.Context) {
+		err := n.tables.Local(markPK, func(r *Reader) (err error) {
+			_, has, err = n.marks.Get(r, []byte(name))
+			return err
+		})
+		if err != nil {
+			c.t.Error(err)
+		}
+	})
+	return has
+}
+
+// TestFence: a writer that does not know the new layout is refused, or its write is copied to the new
+// replica. Without the fence, or if it goes up after the copy, the write is acknowledged and lost.
+func TestFence(t *testing.T) {
+	tests := map[string]struct{ early, acked bool }{ // taken over before the fence; acknowledged after it
+		"":                                {false, false},
+		"migration: fence after the copy": {true, false},
+		"migration: no write fence":       {false, true},
+	}
+	for mutant, want := range tests {
+		if !sched.Fits(mutant) {
+			continue
+		}
+		c := newChange(t, mutant)
+		early := c.take(0)
+		if (early == nil) != want.early || early != nil && !errors.Is(early, migration.ErrOldLayout) {
+			t.Errorf("mutant %q: taken over from a node without fence: %v", mutant, early)
+		}
+		if err := c.put(c.before, "between"); err != nil {
+			t.Errorf("mutant %q: between: %v", mutant, err)
+		}
+		for _, n := range c.nodes[:2] {
+			c.guards(n, migration.Guard{Newest: 2, Synced: 1})
+		}
+		if early != nil {
+			if err := c.take(0); err != nil {
+				t.Errorf("mutant %q: %v", mutant, err)
+			}
+		}
+		if has := c.has("between"); has == want.early {
+			t.Errorf("mutant %q: acknowledged before the fence, and taken over: %v", mutant, has)
+		}
+		if err := c.put(c.before, "late"); (err == nil) != want.acked ||
+			err != nil && !errors.Is(err, migration.ErrOldLayout) {
+			t.Errorf("mutant %q: a write behind the fence: %v", mutant, err)
+		}
+		if err := c.put(c.both, "known"); err != nil || !c.has("known") {
+			t.Errorf("mutant %q: a write that knows both: %v", mutant, err)
+		}
+	}
+}
+
+// TestWrittenToBoth: during a layout change a write is acknowledged when the new set has it too. That set has
+// copied the older rows. Else the write is lost with the old set.
+func TestWrittenToBoth(t *testing.T) {
+	for _, mutant := range sched.Variants("migration: written to one live set") {
+		c := newChange(t, mutant)
+		for _, n := range c.nodes[:2] {
+			c.guards(n, migration.Guard{Newest: 2, Synced: 1})
+		}
+		if err := c.take(0); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.put(c.both, "new"); err != nil {
+			t.Fatal(err)
+		}
+		if has := c.has("new"); has != (mutant == "") {
+			t.Errorf("mutant %q: the new set has what was acknowledged: %v", mutant, has)
+		}
+	}
+}
+
+// TestReadFence: a read from a set that is no longer live is refused. Else it would miss writes that the new
+// set acknowledged.
+func TestReadFence(t *testing.T) {
+	for _, mutant := range sched.Variants("migration: no read fence") {
+		c := newChange(t, mutant)
+		for _, n := range c.nodes[:2] {
+			c.guards(n, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
+		}
+		c.guards(c.nodes[2], migration.Guard{Newest: 2, Synced: 2})
+		if err := c.put(c.after, "new"); err != nil {
+			t.Fatal(err)
+		}
+		c.view = c.before
+		var err error
+		found := false
+		c.do(c.nodes[0], func(ctx context.Context) {
+			var f *Fetched
+			if f, err = c.nodes[0].tables.Fetch(ctx, "row", markPK, []byte("new"), "a mark"); err == nil {
+				_, found, err = Joined(f, c.nodes[0].marks, []byte("new"))
+				f.Close()
+			}
+		})
+		stale := err == nil && !found
+		if stale != (mutant != "") || mutant == "" && !errors.Is(err, migration.ErrOldLayout) {
+			t.Errorf("mutant %q: read of the old set: found %v, %v", mutant, found, err)
+		}
+	}
+}
+
+// changing is a store that changes after the first read transaction.
+type changing struct {
+	kv.Store
+	change func()
+}
+
+func (s *changing) View(f func(kv.Reader) error) error {
+	err := s.Store.View(f)
+	if change := s.change; change != nil {
+		s.change = nil
+		change()
+	}
+	return err
+}
+
+// TestPageAdmitsEveryScan: a replica's read fence goes up between two scans of a page. It may have dropped
+// the rows of the second scan, so it refuses the page.
+func TestPageAdmitsEveryScan(t *testing.T) {
+	c := newChange(t)
+	n, rows := c.nodes[0], marks{}
+	for i := range 2 * pageViewMax {
+		rows[fmt.Sprintf("%06d", i)] = mark{Stamp: 1}
+	}
+	c.have(n, n.lists, markPK, rows)
+	req := &pageRequest{Table: 200, PK: markPK, All: true, Plan: c.before.Plan(),
+		Asks: []pageAsk{{Live: pageViewMax + 1, Dead: 1}}}
+	for _, tt := range []struct {
+		then migration.Guard
+		want error
+	}{
+		{migration.Guard{Newest: 2, Synced: 2, ReadFence: 2}, migration.ErrOldLayout},
+		{migration.Guard{Newest: 2}, migration.ErrSyncing},
+	} {
+		c.guards(n, migration.Guard{Newest: 1, Synced: 1})
+		c.do(n, func(ctx context.Context) {
+			n.tables.store = &changing{n.store, func() {
+				err := n.store.Update(ctx, func(w kv.Writer) error { tt.then.Put(w); return nil })
+				if err != nil {
+					t.Error(err)
+				}
+			}}
+			if _, err := n.tables.handlePage(ctx, n.env.Self(), req); !errors.Is(err, tt.want) {
+				t.Errorf("guard %+v behind the first scan: %v; want %v", tt.then, err, tt.want)
+			}
+		})
+	}
+}
+
+// TestUnsyncedHasNoVote: a replica that is not in sync stores a write without a vote. It refuses reads, and
+// no node copies its rows.
+func TestUnsyncedHasNoVote(t *testing.T) {
+	for _, mutant := range sched.Variants("migration: a syncing store votes") {
+		c := newChange(t, mutant)
+		c.guards(c.nodes[1], migration.Guard{Newest: 2, Synced: 2})
+		if err := c.put(c.after, "one"); (err == nil) != (mutant != "") {
+			t.Errorf("mutant %q: acknowledged with one vote: %v", mutant, err)
+		}
+		if !c.has("one") {
+			t.Errorf("mutant %q: not stored", mutant)
+		}
+		alone := []rt.NodeID{c.nodes[2].env.Self()}
+		c.view = migration.View{Layout: 2, Live: []layout.Set{layout.Majority(2, alone)}}
+		var err error
+		c.do(c.nodes[0], func(ctx context.Context) {
+			var f *Fetched
+			if f, err = c.nodes[0].tables.Fetch(ctx, "row", markPK, []byte("one"), "a mark"); err == nil {
+				f.Close()
+			}
+		})
+		if errors.Is(err, migration.ErrSyncing) != (mutant == "") {
+			t.Errorf("mutant %q: read of an unsynced replica: %v", mutant, err)
+		}
+	}
+}
+
+// TestFencedIsNoSource: a replica with a read fence for a version refuses to be a source as a member of the
+// older set. A node that still believes that set to be live may have lost its store, and with it what it
+// acknowledged without this replica.
+func TestFencedIsNoSource(t *testing.T) {
+	for _, mutant := range sched.Variants("migration: copied from a read-fenced set") {
+		c := newChange(t, mutant)
+		c.guards(c.nodes[0], migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
+		c.guards(c.nodes[1], migration.Guard{Newest: 2, Synced: 2})
+		if err := c.take(0); errors.Is(err, migration.ErrOldLayout) != (mutant == "") {
+			t.Errorf("mutant %q: taken over from a replica that is closed: %v", mutant, err)
+		}
+		if err := c.take(1); err != nil {
+			t.Errorf("mutant %q: taken over from one that is not: %v", mutant, err)
+		}
+	}
+}

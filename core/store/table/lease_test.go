@@ -1,0 +1,200 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/kv"
+	"granary/core/store/table/merkle"
+	"granary/sim/sched"
+)
+
+// fresh waits for the lease of a node, and returns how many round trips that took.
+func (c *testCluster) fresh(n *testNode) (trips int, err error) {
+	c.t.Helper()
+	trips = c.do(n, func(ctx context.Context) { err = n.tables.Fresh(ctx) })
+	return trips, err
+}
+
+// revoke marks a row dead at a majority of the voters, through n.
+func (c *testCluster) revoke(n *testNode, sort string) {
+	c.t.Helper()
+	c.do(n, func(ctx context.Context) {
+		row, err := n.lists.Row([]byte(sort), mark{Stamp: 2, Dead: true})
+		if err == nil {
+			_, err = n.tables.WriteOne(ctx, Write{Subject: "row", PK: GlobalPK(), Global: true,
+				Items: []Item{{With: []Row{row}}}})
+		}
+		if err != nil {
+			c.t.Error(err)
+		}
+	})
+}
+
+// TestLeaseCostsNothing: at rest the lease never ends.
+func TestLeaseCostsNothing(t *testing.T) {
+	c := newTestCluster(t, 1, true)
+	c.warm()
+	for range 20 {
+		if err := c.s.Run(3700 * time.Millisecond); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range c.nodes {
+			if trips, err := c.fresh(n); err != nil || trips != 0 {
+				t.Errorf("%s: %v after %d round trips", n.name, err, trips)
+			}
+		}
+	}
+}
+
+// TestHeartbeatCoversAllRows: a heartbeat has the digest of all global rows, although it reads none of them.
+func TestHeartbeatCoversAllRows(t *testing.T) {
+	c := newTestCluster(t, 4, true)
+	n, rows := c.nodes[0], marks{}
+	for i := range 300 {
+		rows[fmt.Sprint("key ", i)] = mark{Stamp: 1}
+	}
+	c.have(n, n.lists, GlobalPK(), rows)
+	err := n.store.View(func(r kv.Reader) error {
+		scope, want := n.tables.Digests(r), merkle.Digest{}
+		for _, at := range n.tables.GlobalRanges() {
+			want = want.Add(scope.Digest(at))
+		}
+		if got := n.tables.GlobalDigest(r); got != want || got.Rows != int64(len(rows)) {
+			t.Errorf("%v, want %v", got, want)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// TestRevocationIsBounded: a node is cut off while the others revoke a key. It accepts the key for LeaseFor
+// and no longer. When it is back it learns of the revocation before it accepts anything. With an endless
+// lease it would still accept the key.
+func TestRevocationIsBounded(t *testing.T) {
+	for _, mutant := range sched.Variants("global lease: endless") {
+		c := newTestCluster(t, 2, true, mutant)
+		for _, n := range c.nodes {
+			c.have(n, n.lists, GlobalPK(), marks{"key": {Stamp: 1}})
+		}
+		c.warm()
+		cut, other := c.nodes[0], c.nodes[1]
+		if err := c.model.Isolate("a"); err != nil {
+			t.Fatal(err)
+		}
+		c.revoke(other, "key")
+		acts := func() bool {
+			_, err := c.fresh(cut)
+			if err != nil && !errors.Is(err, quorum.ErrUnavailable) {
+				t.Errorf("refused with %v, want unavailable", err)
+			}
+			return err == nil && !c.local(cut, cut.lists, GlobalPK())["key"].Dead
+		}
+		if !acts() {
+			t.Error("it refuses at once")
+		}
+		if err := c.s.Run(LeaseFor); err != nil {
+			t.Fatal(err)
+		}
+		if got := acts(); got != (mutant != "") {
+			t.Errorf("mutant %q: after the lease it acts on what was revoked: %v", mutant, got)
+		}
+		if err := c.model.Rejoin("a"); err != nil {
+			t.Fatal(err)
+		}
+		if mutant != "" {
+			continue
+		}
+		for back, n := false, 0; !back; n++ {
+			if n == 600 {
+				_, err := c.fresh(cut)
+				t.Fatalf("a minute later: %v", err)
+			}
+			if acts() {
+				t.Error("back, and acts on what was revoked")
+			}
+			c.do(cut, func(context.Context) { cut.tables.endpoint.Warm(other.env.Self()) })
+			_, err := c.fresh(cut)
+			back = err == nil
+			if err := c.s.Run(100 * time.Millisecond); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+// TestLeaseIsOver: a request waits a while for a lease that has just ended. Later ones wait for a shorter
+// time, while the node connects to the voters.
+func TestLeaseIsOver(t *testing.T) {
+	c := newTestCluster(t, 3, true)
+	c.warm()
+	if err := c.s.Run(2 * time.Second); err != nil {
+		t.Fatal(err)
+	}
+	n := c.nodes[0]
+	if err := c.model.Isolate("a"); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.s.Run(LeaseFor); err != nil {
+		t.Fatal(err)
+	}
+	start := c.s.Now()
+	if _, err := c.fresh(n); !errors.Is(err, quorum.ErrUnavailable) {
+		t.Errorf("when the lease is over: %v", err)
+	}
+	if took := c.s.Now() - start; took < leaseWait/2 || took > leaseWait {
+		t.Errorf("refused after %v, want not much less than %v", took, leaseWait)
+	}
+	start = c.s.Now()
+	if _, err := c.fresh(n); err == nil || !strings.Contains(err.Error(), "2 of 3 replicas needed") {
+		t.Errorf("later: %v", err)
+	}
+	if took := c.s.Now() - start; took > leaseRetry {
+		t.Errorf("later: refused after %v, want at most %v", took, leaseRetry)
+	}
+	c.model.Clear()
+	if err := c.s.Run(leaseRetry); err != nil {
+		t.Fatal(err)
+	}
+	if trips, err := c.fresh(n); err != nil || trips > 8 {
+		t.Errorf("healed: %v after %d round trips, want the voters to be asked", err, trips)
+	}
+}
+
+// TestVotersThatDoNotCount: a voter does not count for the lease if its store is not in sync, or if it knows
+// a newer layout.
+func TestVotersThatDoNotCount(t *testing.T) {
+	for _, guard := range []migration.Guard{{Newest: 1, Replacement: true}, {Newest: 2, Synced: 2}} {
+		c := newTestCluster(t, 4, true)
+		n := c.nodes[0]
+		for i, other := range c.nodes {
+			g := migration.Guard{Newest: 1, Synced: 1}
+			if i > 0 {
+				g = guard
+			}
+			c.do(other, func(ctx context.Context) {
+				err := other.store.Update(ctx, func(w kv.Writer) error { g.Put(w); return nil })
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		for _, other := range c.nodes[1:] {
+			c.do(n, func(context.Context) { n.tables.endpoint.Warm(other.env.Self()) })
+		}
+		if err := c.s.Run(2 * LeaseFor); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.fresh(n); !errors.Is(err, quorum.ErrUnavailable) {
+			t.Errorf("voters with %+v: %v", guard, err)
+		}
+	}
+}

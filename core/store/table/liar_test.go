@@ -1,0 +1,220 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"math"
+	"testing"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/lib/hlc"
+	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
+	"granary/netsim"
+)
+
+// ways are those in which a member can bring rows and ballots to another one. lies has the rows.
+var ways = []struct {
+	name string
+	send func(ctx context.Context, liar, to *testNode, lies []Row, at hlc.Stamp) error
+}{
+	{"write", func(ctx context.Context, liar, to *testNode, lies []Row, at hlc.Stamp) error {
+		return liar.writesTo(ctx, to, writeRequest{Items: [][]Row{lies}, Over: at})
+	}},
+	{"write of two items", func(ctx context.Context, liar, to *testNode, lies []Row, at hlc.Stamp) error {
+		return liar.writesTo(ctx, to, writeRequest{Items: [][]Row{lies[:1], lies[1:]}, Over: at})
+	}},
+	{"read repair", func(ctx context.Context, liar, to *testNode, lies []Row, _ hlc.Stamp) error {
+		return liar.writesTo(ctx, to, writeRequest{Items: [][]Row{lies}, Merge: true})
+	}},
+	{"write-back", func(ctx context.Context, liar, to *testNode, lies []Row, at hlc.Stamp) error {
+		return liar.writesTo(ctx, to, writeRequest{Items: [][]Row{lies}, Back: true, Over: at})
+	}},
+	{"anti-entropy", func(ctx context.Context, liar, to *testNode, _ []Row, _ hlc.Stamp) error {
+		return to.sync(ctx, liar)
+	}},
+	{"offer", func(ctx context.Context, liar, to *testNode, _ []Row, _ hlc.Stamp) error {
+		return liar.sync(ctx, to)
+	}},
+	{"copy", func(ctx context.Context, liar, to *testNode, _ []Row, _ hlc.Stamp) error {
+		_, err := to.tables.TakeOver(ctx, liar.env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
+			migration.Source{}, func(context.Context, int) error { return nil })
+		return err
+	}},
+	{"prepare", func(ctx context.Context, liar, to *testNode, _ []Row, at hlc.Stamp) error {
+		return liar.asks(ctx, to, replica.Ask{Phase: replica.Prepare, Ballot: Ballot{Stamp: at}})
+	}},
+	{"accept", func(ctx context.Context, liar, to *testNode, lies []Row, at hlc.Stamp) error {
+		return liar.asks(ctx, to, replica.Ask{Phase: replica.Accept, Ballot: Ballot{Stamp: 1}, Finish: true,
+			Over: at, Proposal: &replica.Proposal{Head: Head{}.Next(1, [16]byte{9}), Rows: lies[1:]}})
+	}},
+	{"learn", func(ctx context.Context, liar, to *testNode, lies []Row, at hlc.Stamp) error {
+		return liar.asks(ctx, to, replica.Ask{Phase: replica.Learn, Ballot: Ballot{Stamp: at},
+			Proposal: &replica.Proposal{Head: Head{Stamp: at}, Rows: lies[1:]}})
+	}},
+}
+
+func (n *testNode) writesTo(ctx context.Context, to *testNode, req writeRequest) error {
+	req.PK, req.Plan = markPK, migration.Plan{Newest: 1, Anchor: 1}
+	_, err := methodWrite.Call(ctx, n.tables.endpoint, to.env.Self(), &req)
+	return err
+}
+
+func (n *testNode) asks(ctx context.Context, to *testNode, req replica.Ask) error {
+	req.Row, req.Plan = lockRow, migration.Plan{Newest: 1, Anchor: 1}
+	_, err := methodDecide.Call(ctx, n.tables.endpoint, to.env.Self(), &req)
+	return err
+}
+
+// TestLiarBlocksNoKey: a member has rows with the greatest timestamps, and brings them to the others in each
+// way that there is. They go on to write the same keys, plainly and under conditions, while the member
+// answers them, and after it was shut out.
+func TestLiarBlocksNoKey(t *testing.T) {
+	for _, way := range ways {
+		for name, at := range map[string]func(*hlc.Clock) hlc.Stamp{
+			"greatest":           func(*hlc.Clock) hlc.Stamp { return math.MaxUint64 },
+			"last of a clock":    func(*hlc.Clock) hlc.Stamp { return hlc.StampMax },
+			"last that is taken": (*hlc.Clock).Horizon,
+		} {
+			t.Run(way.name+"/"+name, func(t *testing.T) { testLiar(t, way.send, at) })
+		}
+	}
+}
+
+func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []Row, hlc.Stamp) error,
+	stamp func(*hlc.Clock) hlc.Stamp) {
+	c := newTestCluster(t, 0, false)
+	c.warm()
+	a, b, liar := c.nodes[0], c.nodes[1], c.nodes[2]
+	at := stamp(a.tables.clock)
+	taken := at <= a.tables.clock.Horizon()
+	lie, lock := cell{at, 66}, lock{Head: Head{Stamp: at}, Holder: 66, Decided: Ballot{Stamp: at}}
+	c.transact(liar, func(tx *Tx) error {
+		return errors.Join(liar.cells.Merge(tx, []byte("k"), lie), liar.locks.Merge(tx, lockRow.Sort, lock))
+	})
+	cells, err := liar.cells.Row([]byte("k"), lie)
+	locks, failed := liar.locks.Row(lockRow.Sort, lock)
+	if err := errors.Join(err, failed); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range []*testNode{a, b} {
+		c.do(liar, func(ctx context.Context) {
+			if err := send(ctx, liar, n, []Row{cells, locks}, at); err != nil && taken {
+				t.Errorf("a row that can be exceeded was refused: %v", err)
+			}
+		})
+	}
+	if taken { // it is a row as any other, and reaches all replicas
+		c.compare(a, liar)
+		c.compare(b, liar)
+	}
+	for _, link := range [][2]string{{"a", "b"}, {"b", "a"}} { // the member answers first
+		if err := c.model.Degrade(link[0], link[1], netsim.Extra{Delay: roundTrip / 2}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	id := uint16(0)
+	write := func() {
+		for _, n := range []*testNode{a, b} {
+			id++
+			c.do(n, func(ctx context.Context) {
+				if _, err := n.set(ctx, byte(id)); err != nil {
+					t.Errorf("%s: write: %v", n.name, err)
+				}
+				if got, err := n.get(ctx); got != byte(id) || err != nil {
+					t.Errorf("%s: read %d, want %d: %v", n.name, got, id, err)
+				}
+				was, err := n.holder(ctx)
+				if err != nil {
+					t.Errorf("%s: read of the lock: %v", n.name, err)
+				}
+				if _, err := n.take(ctx, byte(id), was, id); err != nil {
+					t.Errorf("%s: conditional write: %v", n.name, err)
+				}
+				if err := n.force(ctx, byte(id), 100+id); err != nil {
+					t.Errorf("%s: write of the lock: %v", n.name, err)
+				}
+			})
+		}
+	}
+	for _, n := range []*testNode{a, b} { // a fast clock made it: the next write has to be sent again
+		if !taken {
+			c.put(n, cell{c.stamp().Add(hlc.SkewMax / 2), 77})
+		}
+	}
+	write()
+	atOnce := map[string]error{}
+	was := byte(id)
+	for i, n := range []*testNode{a, b} {
+		n.env.Go("conditional write", func() {
+			_, atOnce[n.name] = n.take(n.env.Background(), 200+byte(i), was, uint16(200+i))
+		})
+	}
+	c.run(time.Minute)
+	first, second := atOnce[a.name], atOnce[b.name]
+	lost := errors.Is(errors.Join(first, second), errHeld)
+	if len(atOnce) != 2 || (first == nil) == (second == nil) || !lost {
+		t.Errorf("two conditional writes at once: %v", atOnce)
+	}
+	if err := c.model.Isolate("c"); err != nil {
+		t.Fatal(err)
+	}
+	c.run(time.Minute)
+	write()
+}
+
+// TestRowFromTheFutureWaits: a replica refuses a row that is too far ahead, and takes the others of the
+// member. It takes that row once the clocks are near it.
+func TestRowFromTheFutureWaits(t *testing.T) {
+	c := newTestCluster(t, 0, false)
+	a, ahead := c.nodes[0], c.nodes[2]
+	early := cell{a.tables.clock.Horizon().Add(time.Minute), 7}
+	c.transact(ahead, func(tx *Tx) error {
+		return errors.Join(ahead.cells.Merge(tx, []byte("a"), early),
+			ahead.cells.Merge(tx, []byte("b"), cell{c.stamp(), 8}))
+	})
+	for _, want := range []struct {
+		a, b byte
+		err  error
+	}{{0, 8, hlc.ErrAhead}, {7, 8, nil}} {
+		c.do(a, func(ctx context.Context) {
+			if err := a.sync(ctx, ahead); !errors.Is(err, want.err) {
+				t.Errorf("sync: %v, want %v", err, want.err)
+			}
+		})
+		c.transact(a, func(tx *Tx) error {
+			first, _, err := a.cells.Get(&tx.Reader, []byte("a"))
+			second, _, failed := a.cells.Get(&tx.Reader, []byte("b"))
+			if first.Write != want.a || second.Write != want.b {
+				t.Errorf("rows %d and %d, want %d and %d", first.Write, second.Write, want.a, want.b)
+			}
+			return errors.Join(err, failed)
+		})
+		c.run(2 * time.Minute)
+	}
+}
+
+// TestLiarClosesNoTimestamp: a member says that rows were collected up to the end of time. No replica
+// believes it, and writes go on.
+func TestLiarClosesNoTimestamp(t *testing.T) {
+	c := newTestCluster(t, 0, false)
+	a := c.nodes[0]
+	prefix := layout.PrefixOf(markPK)
+	c.do(a, func(ctx context.Context) {
+		near := a.tables.clock.Limit().Add(time.Second)
+		for _, at := range []hlc.Stamp{near, hlc.StampMax, math.MaxUint64} {
+			if err := a.tables.AdoptPurge(ctx, prefix, at); !errors.Is(err, hlc.ErrAhead) {
+				t.Errorf("purge mark %v: %v", at, err)
+			}
+			err := a.tables.AdoptGCStates(ctx, []replica.GCState{{Prefix: prefix, Closed: at}}, false)
+			if !errors.Is(err, hlc.ErrAhead) {
+				t.Errorf("closed timestamp %v: %v", at, err)
+			}
+		}
+		if _, err := a.set(ctx, 1); err != nil {
+			t.Error(err)
+		}
+	})
+}

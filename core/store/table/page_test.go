@@ -1,0 +1,150 @@
+package table
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"granary/core/lib/codec"
+)
+
+func TestResumeIsStrict(t *testing.T) {
+	for _, r := range []Resume{{}, AfterKey(nil), AfterKey([]byte("k")), AfterPrefix([]byte("p/"))} {
+		back, err := ParseResume(r.Encode())
+		if err != nil || back.kind != r.kind || !bytes.Equal(back.key, r.key) || back.IsZero() != r.IsZero() {
+			t.Errorf("%+v came back as %+v, %v", r, back, err)
+		}
+	}
+	if got := AfterPrefix([]byte("p/")).Encode(); !bytes.Equal(got, []byte("\x01\x02p/")) {
+		t.Errorf("golden: %x", got)
+	}
+	long := "\x01\x01" + string(make([]byte, 5000))
+	for _, bad := range []string{"\x00", "\x01", "\x02\x01k", "\x01\x00", "\x01\x03k", "\x01\x02", long} {
+		if _, err := ParseResume([]byte(bad)); !errors.Is(err, ErrBadResume) {
+			t.Errorf("%.20q: %v, want ErrBadResume", bad, err)
+		}
+	}
+}
+
+//fuzz:strangers
+func FuzzParseResume(f *testing.F) {
+	for _, r := range []Resume{{}, AfterKey([]byte("k")), AfterPrefix([]byte("\xff\xff"))} {
+		f.Add(r.Encode())
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		r, err := ParseResume(b)
+		if err == nil && !bytes.Equal(r.Encode(), b) {
+			t.Fatalf("%x read as %+v, written as %x", b, r, r.Encode())
+		}
+		if start, ok := r.start(); ok && err == nil && bytes.Compare(start, r.key) < 0 {
+			t.Fatalf("%+v starts at %x", r, start)
+		}
+	})
+}
+
+//fuzz:others
+func FuzzUnpack(f *testing.F) {
+	f.Add([]byte{}, 0)
+	f.Add(pack(pack(nil, nil, []byte("row"), true), []byte("b"), nil, false), 2)
+	f.Add([]byte{1, 'a', 0xff}, 1)
+	f.Fuzz(func(t *testing.T, b []byte, count int) {
+		rows, err := unpack(b, count)
+		if err != nil {
+			return
+		}
+		var again []byte
+		for _, r := range rows {
+			again = pack(again, r.sort, r.row, r.live)
+		}
+		back, err := unpack(again, count)
+		if err != nil || fmt.Sprint(back) != fmt.Sprint(rows) {
+			t.Fatalf("%v came back as %v, %v", rows, back, err)
+		}
+	})
+}
+
+// A row that fails its checksum is an error, never an absent row.
+func TestDamagedRowFailsThePage(t *testing.T) {
+	tab := Register(&Registry{}, markDef())
+	h := marks{"a": {Stamp: 1}, "b": {Stamp: 1}}.store(t, tab)
+	h.values[1][5] ^= 1
+	asks := []pageAsk{{Live: 10, Dead: 10}}
+	req := &pageRequest{PK: markPK, Asks: asks}
+	_, err := answerPage(context.Background(), h.View, tab, req, pageLimits{1000, 1000})
+	if !errors.Is(err, codec.ErrCorrupt) {
+		t.Fatalf("%v, want ErrCorrupt", err)
+	}
+}
+
+// An answer that does not fit its request is refused whole.
+func TestAnswersAreChecked(t *testing.T) {
+	ask := []pageAsk{{Start: []byte("b"), End: []byte("d")}}
+	row := func(sorts ...string) (a pageAnswer) {
+		for _, s := range sorts {
+			a.Rows = pack(a.Rows, []byte(s), []byte("v"), true)
+			a.Count++
+		}
+		a.End = []byte("c")
+		return a
+	}
+	for name, answers := range map[string][]pageAnswer{
+		"none":            {},
+		"two":             {row("b"), row("b")},
+		"below the range": {row("a")},
+		"above the range": {row("d")},
+		"behind its end":  {row("b", "cc")},
+		"not ascending":   {row("c", "b")},
+		"nothing done":    {{}},
+		"end outside":     {{End: []byte("e")}},
+		"count":           {{Count: 2, Rows: row("b").Rows, Whole: true}},
+		"rest":            {{Rows: row("b").Rows, Whole: true}},
+		"huge count":      {{Count: 1 << 60, Whole: true}},
+	} {
+		if _, err := (&pageResponse{Answers: answers}).open(ask); !errors.Is(err, ErrMalformedRow) {
+			t.Errorf("%s: %v, want ErrMalformedRow", name, err)
+		}
+	}
+	if _, err := (&pageResponse{Answers: []pageAnswer{row("b", "c")}}).open(ask); err != nil {
+		t.Error(err)
+	}
+}
+
+// An answer stays small for any request. A row that is longer than the limit is still sent.
+func TestPageBytesAreBounded(t *testing.T) {
+	def := markDef()
+	def.Project = nil
+	tab := Register(&Registry{}, def)
+	m := marks{}
+	for i := range 100 {
+		m[fmt.Sprintf("%03d", i)] = mark{Stamp: 1, Pad: make([]byte, 1000)}
+	}
+	m["000"] = mark{Stamp: 1, Pad: make([]byte, 50_000)}
+	h := m.store(t, tab)
+	asks := make([]pageAsk, 20)
+	for i := range asks {
+		asks[i] = pageAsk{Live: 1000, Dead: 1000}
+	}
+	const limit = 40_000
+	for n, first := range map[int]bool{1: true, 20: false} {
+		req := &pageRequest{PK: markPK, Asks: slices.Clone(asks[:n])}
+		if !first {
+			for i := range req.Asks {
+				req.Asks[i].Start = []byte("001")
+			}
+		}
+		resp, err := answerPage(context.Background(), h.View, tab, req, pageLimits{limit, 10})
+		if err != nil {
+			t.Fatal(err)
+		}
+		size, rows := 0, 0
+		for _, a := range resp.Answers {
+			size, rows = size+len(a.Rows), rows+a.Count
+		}
+		if first && rows != 1 || !first && (size > limit || rows < 20) {
+			t.Errorf("%d ranges: %d rows of %d bytes", n, rows, size)
+		}
+	}
+}

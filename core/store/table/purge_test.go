@@ -1,0 +1,194 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"granary/core/layout"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+	"granary/core/store/table/gc"
+	"granary/sim/sched"
+)
+
+// TestOfferedTombstoneGoes: a replica removes a tombstone that another one has removed earlier. Its purge
+// mark rises then, since clients that poll there must learn that deletions may be missing.
+func TestOfferedTombstoneGoes(t *testing.T) {
+	for _, mutant := range sched.Variants("gc: removed tombstones come back") {
+		c := newGCCluster(t, mutant)
+		a, b := c.nodes[0], c.nodes[1]
+		c.write(a, 1)
+		deleted := c.write(a, wiped)
+		c.run(time.Minute)
+		c.mustRound(deleted + 1)
+		c.drop(c.nodes[:1])
+		if f := c.gcState(b); f.Watermark <= deleted || f.Purged != 0 || c.holds(b) != wiped {
+			t.Fatalf("before it offers the tombstone: %+v, and it holds %d", f, c.holds(b))
+		}
+		c.compare(b, a)
+		f := c.gcState(b)
+		if gone := f.Purged >= deleted && c.holds(a) == 0 && c.holds(b) == 0; gone != (mutant == "") {
+			t.Errorf("mutant %q: then %+v, and they hold %v", mutant, f, c.all())
+		}
+	}
+}
+
+// TestOfferedTombstonesGoTogether: all tombstones of a day go at one replica first. The others remove theirs
+// in few transactions.
+func TestOfferedTombstonesGoTogether(t *testing.T) {
+	const markers = 300
+	c := newGCCluster(t)
+	a, b := c.nodes[0], c.nodes[1]
+	deleted := c.stamp()
+	for _, n := range c.nodes {
+		c.transact(n, func(tx *Tx) (err error) {
+			for i := range markers {
+				sort := []byte{byte(i >> 8), byte(i)}
+				err = errors.Join(err, n.cells.Merge(tx, sort, cell{deleted, wiped}))
+			}
+			return err
+		})
+	}
+	c.run(time.Minute)
+	c.do(a, func(ctx context.Context) {
+		if err := a.tables.collector.Round(ctx, []gc.Group{c.group()}, deleted+1); err != nil {
+			t.Error(err)
+		}
+	})
+	c.drop(c.nodes[:1])
+	commits := &committing{Store: b.tables.store}
+	b.tables.store = commits
+	c.compare(b, a)
+	c.do(b, func(context.Context) {
+		err := b.tables.Local(markPK, func(r *Reader) error {
+			if left := len(b.cells.Sorts(r, nil, nil)); left > 0 || commits.n > 3 {
+				t.Errorf("%d transactions, and %d of %d markers are left", commits.n, left, markers)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// committing counts transactions.
+type committing struct {
+	kv.Store
+	n int
+}
+
+func (s *committing) Update(ctx context.Context, f func(kv.Writer) error) error {
+	s.n++
+	return s.Store.Update(ctx, f)
+}
+
+// TestOneWatermarkWaits: GC rounds are more frequent than a watermark has to wait. Tombstones go all the
+// same, and none before its time.
+func TestOneWatermarkWaits(t *testing.T) {
+	c := newGCCluster(t)
+	a := c.nodes[0]
+	wait := testWait
+	deleted := c.write(a, wiped)
+	for i := range 6 {
+		c.mustRound(c.stamp() - 1)
+		c.do(a, func(ctx context.Context) {
+			if err := a.tables.collector.Purge(ctx, layout.PrefixOf(markPK)); err != nil {
+				t.Error(err)
+			}
+		})
+		if gone := c.gcState(a).Purged >= deleted; gone != (i > 3) || gone != (c.holds(a) == 0) {
+			t.Errorf("after %d quarters of the wait: %+v, and it holds %d", i, c.gcState(a), c.holds(a))
+		}
+		c.run(wait / 4)
+	}
+}
+
+// TestTombstoneBehindAWaitingWatermark: a tombstone is newer than the watermark that waits, and older than
+// the next one. It goes without another round.
+func TestTombstoneBehindAWaitingWatermark(t *testing.T) {
+	c := newGCCluster(t)
+	a := c.nodes[0]
+	c.mustRound(c.stamp())
+	c.write(a, wiped)
+	c.mustRound(c.stamp() - 1)
+	for range 2 {
+		c.run(testWait)
+		c.do(a, func(ctx context.Context) {
+			if err := a.tables.collector.Pass(ctx); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	if c.holds(a) != 0 {
+		t.Errorf("it stays: %+v", c.gcState(a))
+	}
+}
+
+// mustRound makes a GC round at the first node.
+func (c *testCluster) mustRound(at hlc.Stamp) {
+	c.t.Helper()
+	c.do(c.nodes[0], func(ctx context.Context) {
+		if err := c.nodes[0].tables.collector.Round(ctx, []gc.Group{c.group()}, at); err != nil {
+			c.t.Error(err)
+		}
+	})
+}
+
+// TestAnswersOfTwoTimes: a read meets one replica before it learns of a deletion. It meets another one as
+// late as it can, after the GC watermark has passed the tombstone. The tombstone is still there.
+func TestAnswersOfTwoTimes(t *testing.T) {
+	for _, mutant := range sched.Variants("gc: no wait before tombstones go") {
+		c := newGCCluster(t, mutant)
+		a, b := c.nodes[0], c.nodes[1]
+		c.put(a, cell{c.stamp(), 1})
+		c.run(time.Second)
+		deleted := cell{c.stamp(), wiped}
+		c.put(b, deleted)
+		c.put(c.nodes[2], deleted)
+		c.run(2 * testKeep)
+		read := &Fetched{tables: a.tables, rows: map[rowKey]Row{}}
+		answers := func(n *testNode) {
+			c.do(n, func(ctx context.Context) {
+				resp, err := n.tables.handleFetch(ctx, a.env.Self(),
+					&fetchRequest{Name: "cell", PK: markPK, Args: []byte("k"), Plan: c.view.Plan()})
+				if err == nil {
+					err = read.joinAll(resp.Rows)
+				}
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		group := c.group()
+		c.do(a, func(ctx context.Context) {
+			if err := a.tables.collector.Close(ctx, group, 7, deleted.Stamp); err != nil {
+				t.Error(err)
+			}
+		})
+		answers(a)
+		c.do(a, func(ctx context.Context) {
+			k := a.tables.collector
+			err := errors.Join(k.Level(ctx, group), k.Raise(ctx, group, 7, deleted.Stamp))
+			if err != nil {
+				t.Error(err)
+			}
+		})
+		b.env.Go("pass", func() {
+			if err := b.tables.collector.Pass(b.env.Background()); err != nil {
+				t.Error(err)
+			}
+		})
+		c.run(ReadTimeout)
+		answers(b)
+		got, _, err := Joined(read, a.cells, []byte("k"))
+		if gone := got.Write == wiped; err != nil || gone != (mutant == "") {
+			t.Errorf("mutant %q: read %d, %v", mutant, got.Write, err)
+		}
+		if c.drop(c.nodes); c.holds(b) != 0 {
+			t.Errorf("mutant %q: the tombstone stays", mutant)
+		}
+	}
+}

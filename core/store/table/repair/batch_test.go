@@ -1,0 +1,134 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	"granary/core/cluster/migration"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/memkv"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
+	"granary/sim/sched"
+)
+
+// Parts of a row that exceed a message come before it, in several messages. A missing row gives an empty
+// batch.
+func TestBatchesOfManyParts(t *testing.T) {
+	s := sched.New(sched.Options{Seed: 1})
+	t.Cleanup(s.Stop)
+	env, registry := s.NewEnv(rt.NodeID{1}, "a"), &replica.Registry{}
+	def := markDef(201, "part")
+	def.Derived = true
+	parts := replica.Register(registry, def)
+	def = markDef(200, "mark")
+	def.Parts = func(r *replica.Reader, at replica.Address, _ mark, f func(replica.Row)) (bool, error) {
+		end := kv.PrefixEnd(at.Sort)
+		return true, parts.ScanRows(r, at.Sort, end, func(row replica.Row) bool { f(row); return true })
+	}
+	tab := replica.Register(registry, def)
+	store := memkv.Open(env, memkv.NewImage(), memkv.Options{})
+	rows := replica.NewStore(replica.StoreConfig{Env: env, KV: store, Registry: registry})
+	r := &Repairer{env: env, rows: rows, store: store, topology: topologyOf{&cluster{}}}
+	env.Go("test", func() {
+		err := rows.Change(context.Background(), func(rows func([]byte) *replica.Tx) (err error) {
+			tx := rows(markPK)
+			for i := range 10 {
+				part := mark{Stamp: 1, Pad: make([]byte, answerBytesMax/4)}
+				err = errors.Join(err, parts.Merge(tx, fmt.Appendf(nil, "big/%d", i), part))
+			}
+			for _, sort := range []string{"a", "big", "c"} {
+				err = errors.Join(err, tab.Merge(tx, []byte(sort), mark{Stamp: 1}))
+			}
+			return err
+		})
+		if err != nil {
+			t.Error(err)
+		}
+		got, messages := readAll(t, r, [][]byte{keyOf(tab, "a"), keyOf(tab, "absent"), keyOf(tab, "big"),
+			keyOf(tab, "c")})
+		want := "[a big/0 big/1 big/2 big/3 big/4 big/5 big/6 big/7 big/8 big/9 big c]"
+		if fmt.Sprint(got) != want || messages < 3 {
+			t.Errorf("%v in %d messages", got, messages)
+		}
+	})
+	if err := s.Run(0); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// readAll reads the batches of rows, and returns the sort keys in them and the number of messages.
+func readAll(t *testing.T, r *Repairer, keys [][]byte) (got []string, messages int) {
+	t.Helper()
+	for skip := 0; len(keys) > 0; messages++ {
+		out, err := r.readBatches(keys, skip, migration.Source{})
+		if err != nil {
+			t.Error(err)
+			return nil, 0
+		}
+		if out.size() > answerBytesMax+answerBytesMax/4 {
+			t.Errorf("%d bytes in one message", out.size())
+		}
+		for _, b := range out.Batches {
+			for _, row := range b.Rows {
+				got = append(got, string(row.Sort))
+			}
+		}
+		whole, next, err := out.progress(skip)
+		if err != nil {
+			t.Error(err)
+			return nil, 0
+		}
+		keys, skip = keys[whole:], next
+	}
+	return got, messages
+}
+
+// TestBatchesAreAdmitted: the transaction that reads rows for another replica also checks that this one is
+// fenced and in sync.
+func TestBatchesAreAdmitted(t *testing.T) {
+	c := newCluster(t, 1)
+	n, first := c.nodes[0], migration.Guard{Newest: 1, Synced: 1}
+	for _, tt := range []struct {
+		guard  migration.Guard
+		source migration.Source
+		want   error
+	}{
+		{migration.Guard{Newest: 2, Since: 2, Synced: 2}, migration.Source{}, nil},
+		{first, migration.Source{Fenced: 1, Synced: 1}, nil},
+		{first, migration.Source{Fenced: 2, Synced: 1}, migration.ErrOldLayout},
+		{first, migration.Source{Fenced: 1, Synced: 2}, migration.ErrSyncing},
+	} {
+		c.guard(n, tt.guard)
+		c.do(n, func(context.Context) {
+			if _, err := n.readBatches(nil, 0, tt.source); !errors.Is(err, tt.want) {
+				t.Errorf("%+v at %+v: %v, want %v", tt.source, tt.guard, err, tt.want)
+			}
+		})
+	}
+}
+
+// A malformed comparison is refused, and so is a request for a key that no row has.
+func TestMalformedRequests(t *testing.T) {
+	c := newCluster(t, 5)
+	n := c.nodes[0]
+	c.do(n, func(ctx context.Context) {
+		for _, req := range []*compareRequest{
+			{Asks: make([]rangeAsk, asksMax+1)}, {Asks: []rangeAsk{{}}},
+			{Asks: []rangeAsk{{Range: rowkey.Range{Lo: []byte{rowkey.First, 2}, Hi: []byte{rowkey.First}}}}},
+			{Asks: []rangeAsk{{Range: rowkey.Range{Lo: []byte{1}, Hi: []byte{2}}}}},
+		} {
+			if resp, err := n.handleCompare(ctx, rt.NodeID{}, req); !errors.Is(err, replica.ErrMalformedRow) {
+				t.Errorf("%v: %+v, %v", req, resp, err)
+			}
+		}
+		for _, key := range []string{"", "\x01node/store", "\x80\x00\x00\xffx", "\x80\x00\x00\xc9"} {
+			if got, err := n.readBatches([][]byte{[]byte(key)}, 0, migration.Source{}); err == nil {
+				t.Errorf("%x: %+v", key, got)
+			}
+		}
+	})
+}

@@ -1,0 +1,90 @@
+package repair
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/kv"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+)
+
+// readOthers joins a row over a read quorum of the other replicas: R of them, since one may have missed a
+// write that this one acknowledged. row is nil if none of them has it.
+func (r *Repairer) readOthers(ctx context.Context, s replica.Schema, view migration.View, key []byte) (
+	row []byte, err error) {
+	set := view.ReadSet()
+	others := slices.DeleteFunc(slices.Clone(set.Nodes), func(n rt.NodeID) bool { return n == r.env.Self() })
+	if len(others) == 0 {
+		return row, fmt.Errorf("%w: no other node has a replica", replica.ErrUnreadable)
+	}
+	table, _, _ := s.Describe()
+	req := &rowRequest{Key: key, Plan: view.Plan()}
+	ctx, cancel := r.env.WithTimeout(ctx, replica.ReadTimeout)
+	defer cancel()
+	round := quorum.Start(r.quorum, r.topology.Nearest(others), 0, replica.ReadTimeout,
+		func(ctx context.Context, to rt.NodeID) (*rowResponse, error) {
+			return methodRow.Call(ctx, r.endpoint, to, req)
+		})
+	defer round.Close()
+	tally := quorum.NewReadTally(set.Reading())
+	for reply := range round.Gather(ctx, 0, tally) {
+		if reply.Err == nil && reply.Value.Value != nil {
+			reply.Err = r.Suspect(reply.Node, r.rows.CheckStamp(replica.Row{Table: table,
+				Value: reply.Value.Value}))
+		}
+		if tally.Add(reply.Node, reply.Answer(quorum.Stored)); reply.Err != nil {
+			continue
+		}
+		switch theirs := reply.Value.Value; {
+		case theirs == nil:
+		case row == nil:
+			row = theirs
+		default:
+			if row, err = s.Join(row, theirs); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if tally.Verdict(false) != quorum.Acked {
+		return nil, tally.Missed("it from others", r.topology.Describe, false)
+	}
+	return row, nil
+}
+
+// rowRequest asks for the row at a local key.
+type rowRequest struct {
+	Key  []byte         `cbor:"1,keyasint"`
+	Plan migration.Plan `cbor:"2,keyasint,omitzero"`
+}
+
+type rowResponse struct {
+	Value []byte `cbor:"1,keyasint,omitempty"` // absent: there is no row
+}
+
+// methodRow goes from a replica to another one: it returns one row, to repair one that cannot be read.
+var methodRow = rpc.NewMethod[rowRequest, rowResponse]("table.row", rpc.Meta)
+
+func (r *Repairer) handleRow(_ context.Context, _ rt.NodeID, req *rowRequest) (*rowResponse, error) {
+	s, _, err := r.rows.Registry().Locate(req.Key)
+	if err != nil {
+		return nil, err
+	}
+	resp := &rowResponse{}
+	return resp, r.store.View(func(snap kv.Reader) error {
+		if err := migration.AdmitRead(r.env, snap, req.Plan); err != nil {
+			return err
+		}
+		if stored := snap.Get(req.Key); stored != nil {
+			row, err := s.Unseal(stored)
+			resp.Value = bytes.Clone(row)
+			return replica.AtKey(req.Key, err)
+		}
+		return nil
+	})
+}

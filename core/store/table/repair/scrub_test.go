@@ -1,0 +1,112 @@
+package repair
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"granary/core/lib/job"
+)
+
+// A row rots that no request reads. The scrub finds it, and it is repaired. Readable rows do not change.
+func TestScrubFindsWhatNobodyReads(t *testing.T) {
+	for seed := range uint64(3) {
+		c, rows := filled(t, seed, 3000)
+		a := c.nodes[0]
+		bad := []string{"0000", "1500", "2999"}
+		for _, k := range bad {
+			a.rot(t, k)
+		}
+		c.do(a, func(ctx context.Context) {
+			a.env.Sleep(ctx, time.Minute)
+			if n := len(a.unreadable.rows); n != 0 {
+				t.Errorf("seed %d: %d rows to be repaired before any scrub", seed, n)
+			}
+			a.StartScrub()
+			a.env.Sleep(ctx, 2*repairDelay)
+			s := a.jobs.Find(ScrubJob).State()
+			if s.Done != prefixes || s.Total != prefixes || s.Bytes == 0 {
+				t.Errorf("seed %d: job %+v", seed, s)
+			}
+		})
+		if got := c.local(a, a.voted, markPK); len(got) != len(rows) {
+			t.Errorf("seed %d: %d rows after the scrub, want %d", seed, len(got), len(rows))
+		}
+		if done := a.jobs.Find(RowRepairJob).State().Done; done != int64(len(bad)) {
+			t.Errorf("seed %d: %d rows were repaired, want %d", seed, done, len(bad))
+		}
+	}
+}
+
+// A scrub begins two weeks after the last one began, and continues its pass after a restart.
+func TestScrubPasses(t *testing.T) {
+	c := newCluster(t, 1)
+	a := c.nodes[0]
+	c.do(a, func(ctx context.Context) {
+		s := newScrub(a.Repairer, job.NewRegistry(a.env))
+		step := func() time.Duration {
+			rest, err := s.step(ctx)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return rest
+		}
+		step()
+		if rest := step(); rest != scrubLook || s.shown {
+			t.Errorf("rest %v after the first start, want %v", rest, scrubLook)
+		}
+		s.save(ctx, scrubState{Began: a.env.Wall().Add(-scrubEvery).UnixMilli()}) // the last one is long ago
+		step()
+		s = newScrub(a.Repairer, job.NewRegistry(a.env)) // another life
+		for step() == 0 {
+		}
+		if state := s.job.State(); state.Done != prefixes {
+			t.Errorf("job %+v after a pass that was due", state)
+		}
+		if state, err := s.load(); err != nil || len(state.Next) != 0 {
+			t.Errorf("state %+v, %v", state, err)
+		}
+	})
+}
+
+// TestScrubResumes: a node restarts before a row is repaired that its scrub has found. Nothing else may ever
+// read that row, so the scrub must find it again.
+func TestScrubResumes(t *testing.T) {
+	c, _ := filled(t, 1, 3000)
+	a := c.nodes[0]
+	a.rot(t, "1500")
+	c.do(a, func(ctx context.Context) {
+		var s *scrub
+		restart := func() {
+			a.unreadable.rows = nil
+			s = newScrub(a.Repairer, job.NewRegistry(a.env))
+		}
+		pass := func() (found int) {
+			for rest := time.Duration(0); rest == 0; {
+				var err error
+				if rest, err = s.step(ctx); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return len(a.unreadable.rows)
+		}
+		restart()
+		s.asked = true
+		for life := range 2 {
+			if n := pass(); n != 1 {
+				t.Errorf("life %d: %d rows to be repaired, want 1", life, n)
+			}
+			restart()
+		}
+		pass()
+		a.env.Sleep(ctx, 2*repairDelay)
+		pass()
+		restart()
+		if n := pass(); n != 0 {
+			t.Errorf("%d rows to be repaired after the repair", n)
+		}
+		if state, err := s.load(); err != nil || len(state.Resume) != 0 {
+			t.Errorf("state %+v, %v", state, err)
+		}
+	})
+}

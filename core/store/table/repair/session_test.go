@@ -1,0 +1,182 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"granary/core/cluster/quorum"
+	"granary/core/lib/hlc"
+	"granary/core/store/table/replica"
+)
+
+func sorted(m marks) []string { return slices.Sorted(maps.Keys(m)) }
+
+// randomMarks returns n rows or fewer. Most are the same for all draws from one seed.
+func randomMarks(r *rand.Rand, seed uint64, n int) marks {
+	rows, same := marks{}, rand.New(rand.NewPCG(seed, 32))
+	for range n {
+		key, stamp := fmt.Sprint(same.IntN(n)), 1+same.Uint64N(9)
+		switch r.IntN(20) {
+		case 0:
+		case 1:
+			rows[key] = mark{Stamp: 1 + r.Uint64N(20), Dead: r.IntN(2) == 0}
+		default:
+			rows[key] = mark{Stamp: stamp}
+		}
+	}
+	return rows
+}
+
+// One sync session makes two replicas equal in every table, with any rows before.
+func TestSyncIsAJoin(t *testing.T) {
+	for seed := range uint64(6) {
+		c := newCluster(t, seed)
+		a, b := c.nodes[0], c.nodes[1]
+		r := rand.New(rand.NewPCG(seed, 31))
+		n := []int{3, 300, 3000}[r.IntN(3)]
+		each := func(f func(id string, x, y *replica.Table[mark], pk []byte)) {
+			for _, pk := range [][]byte{{1}, {2}, {3}} {
+				f(fmt.Sprint(pk, " voted"), a.voted, b.voted, pk)
+				f(fmt.Sprint(pk, " not voted"), a.plain, b.plain, pk)
+			}
+		}
+		want := map[string]marks{}
+		each(func(id string, x, y *replica.Table[mark], pk []byte) {
+			mine, theirs := randomMarks(r, seed, n), randomMarks(r, seed, n)
+			c.have(a, x, pk, mine)
+			c.have(b, y, pk, theirs)
+			want[id] = maps.Clone(mine)
+			for k, v := range theirs {
+				want[id][k] = want[id][k].join(v)
+			}
+		})
+		done := c.mustSync(a, b)
+		each(func(id string, x, y *replica.Table[mark], pk []byte) {
+			at, bt := c.local(a, x, pk), c.local(b, y, pk)
+			if !maps.EqualFunc(at, want[id], mark.equal) || !maps.EqualFunc(bt, want[id], mark.equal) {
+				t.Errorf("seed %d, %s: %d and %d rows, want %d", seed, id, len(at), len(bt), len(want[id]))
+			}
+		})
+		c.checkDigests(a)
+		c.checkDigests(b)
+		if again := c.mustSync(a, b); again.Rounds != 1 || again.Received+again.Sent > 0 {
+			t.Errorf("seed %d: after %+v, once more: %+v", seed, done, again)
+		}
+	}
+}
+
+// Two stores of 100,000 rows of one bucket that differ in 10 are equal after a few rounds and few bytes.
+func TestSyncOfFewDifferences(t *testing.T) {
+	const rows = 100_000
+	c := newCluster(t, 2)
+	a, b := c.nodes[0], c.nodes[1]
+	all := marks{}
+	for i := range rows {
+		all[fmt.Sprintf("photos/2026/%06d.jpg", i)] = mark{Stamp: 5}
+	}
+	keys := sorted(all)
+	for i, n := range []*node{a, b} {
+		mine := maps.Clone(all)
+		for j := range 10 {
+			switch key := keys[(j*7919+17)%rows]; {
+			case j < 4 && i == j%2:
+				delete(mine, key)
+			case j >= 4 && i == j%2:
+				mine[key] = mark{Stamp: 6}
+			}
+		}
+		c.have(n, n.voted, markPK, mine)
+	}
+	done := c.mustSync(a, b)
+	t.Logf("%+v", done)
+	if done.Rounds > 6 || done.Bytes > 128<<10 || done.Received != 8 || done.Sent != 5 {
+		t.Errorf("%+v", done) // of 10, a has 2 alone and b 2; of the others each has 3 newer ones
+	}
+	if again := c.mustSync(b, a); again.Rounds != 1 {
+		t.Errorf("not equal: %+v", again)
+	}
+}
+
+// A replica votes on a row from anti-entropy as on one from its coordinator: Newest for ever if it was the
+// newest when it came, else Superseded.
+func TestSyncedRowsGetTheirVotes(t *testing.T) {
+	c := newCluster(t, 3)
+	a, b := c.nodes[0], c.nodes[1]
+	c.have(a, a.voted, markPK, marks{"new": {Stamp: 50}, "old": {Stamp: 50}})
+	c.have(b, b.voted, markPK, marks{"old": {Stamp: 60}})
+	c.mustSync(b, a)
+	vote := func(sort string, stamp uint64) (v quorum.Vote) {
+		c.do(b, func(ctx context.Context) {
+			row, err := b.voted.Row([]byte(sort), mark{Stamp: stamp})
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			answers, err := b.rows.Merge(ctx, replica.Batch{PK: markPK, Items: [][]replica.Row{{row}},
+				StampMax: hlc.StampMax})
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			v = answers[0].Vote
+		})
+		return v
+	}
+	for _, tt := range []struct {
+		sort  string
+		stamp uint64
+		want  quorum.Vote
+	}{
+		{"new", 50, quorum.Newest}, {"new", 49, quorum.Superseded}, {"new", 51, quorum.Newest},
+		{"new", 50, quorum.Newest},
+		{"old", 50, quorum.Superseded}, {"old", 60, quorum.Newest},
+	} {
+		if got := vote(tt.sort, tt.stamp); got != tt.want {
+			t.Errorf("%s@%d: vote %v, want %v", tt.sort, tt.stamp, got, tt.want)
+		}
+	}
+}
+
+// TestNoRoomForContent: a replica without room for content reports that it is full, but still merges
+// deletions, in both directions and in several messages. Once it has room it gets the other rows.
+func TestNoRoomForContent(t *testing.T) {
+	for _, asks := range []bool{false, true} {
+		c := newCluster(t, 3)
+		a, b := c.nodes[0], c.nodes[1]
+		content, before := mark{Stamp: 2, Pad: make([]byte, answerBytesMax/3)}, mark{Stamp: 1}
+		all, has := marks{}, marks{}
+		for i := range 5 {
+			gone, late := fmt.Sprintf("%d deleted", i), fmt.Sprintf("%d written", i)
+			all[gone], has[gone] = mark{Stamp: 2, Dead: true}, before
+			all[late] = content
+		}
+		c.have(a, a.plain, markPK, all)
+		c.have(b, b.plain, markPK, has)
+		from, to := a, b
+		if asks {
+			from, to = b, a
+		}
+		b.full = fmt.Errorf("%w: a test", replica.ErrFull)
+		if _, err := c.sync(from, to); !errors.Is(err, replica.ErrFull) {
+			t.Errorf("full replica asks %v: %v", asks, err)
+		}
+		for key, got := range c.local(b, b.plain, markPK) {
+			if !got.Dead || len(got.Pad) > 0 {
+				t.Errorf("full replica asks %v: it has %q: %+v", asks, key, got)
+			}
+		}
+		c.checkDigests(b)
+		b.full = nil
+		if _, err := c.sync(from, to); err != nil {
+			t.Errorf("with room, full replica asks %v: %v", asks, err)
+		}
+		if got := c.local(b, b.plain, markPK); len(got) != len(all) {
+			t.Errorf("with room, full replica asks %v: %d rows, want %d", asks, len(got), len(all))
+		}
+	}
+}

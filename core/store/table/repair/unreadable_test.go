@@ -1,0 +1,115 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"granary/core/store/table/replica"
+)
+
+// rot flips a bit of a node's stored row.
+func (n *node) rot(t *testing.T, sort string) {
+	t.Helper()
+	draws := 0
+	if !n.image.FlipBitFrom(keyOf(n.voted, sort), func() uint64 { draws++; return uint64(draws-1) * 77 }) {
+		t.Fatalf("no row %q", sort)
+	}
+}
+
+// read reads a node's stored row.
+func (n *node) read(sort string) error {
+	return n.rows.Local(markPK, func(r *replica.Reader) error {
+		_, _, err := n.voted.Get(r, []byte(sort))
+		return err
+	})
+}
+
+// filled returns a cluster whose nodes all have the same n rows, and repair unreadable ones.
+func filled(t *testing.T, seed uint64, n int) (c *cluster, rows marks) {
+	t.Helper()
+	c, rows = newCluster(t, seed), marks{}
+	for i := range n {
+		rows[fmt.Sprintf("%04d", i)] = mark{Stamp: 5}
+	}
+	for _, n := range c.nodes {
+		c.have(n, n.voted, markPK, rows)
+		c.do(n, func(context.Context) { n.StartRowRepair() })
+	}
+	return c, rows
+}
+
+// An unreadable row gets no vote and is not overwritten. The repaired one equals that of the others, and the
+// digests are right, with any number of rows beside it. A row that no other replica has is removed.
+func TestRowRepair(t *testing.T) {
+	for seed := range uint64(3) {
+		c, rows := filled(t, seed, 2000)
+		a := c.nodes[0]
+		c.have(c.nodes[1], c.nodes[1].voted, markPK, marks{"0700": {Stamp: 7}})
+		c.have(a, a.voted, markPK, marks{"only here": {Stamp: 3}})
+		bad := []string{"0000", "0001", "0700", "0701", "1999", "only here"}
+		for _, k := range bad {
+			a.rot(t, k)
+		}
+		c.do(a, func(ctx context.Context) {
+			err := a.rows.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+				return a.voted.Merge(rows(markPK), []byte("0000"), mark{Stamp: 9})
+			})
+			if !errors.Is(err, replica.ErrUnreadable) {
+				t.Errorf("seed %d: merged into what cannot be read: %v", seed, err)
+			}
+			for _, k := range bad {
+				if err := a.read(k); !errors.Is(err, replica.ErrUnreadable) {
+					t.Errorf("seed %d: read row %s: %v", seed, k, err)
+				}
+			}
+			a.env.Sleep(ctx, time.Minute)
+		})
+		rows["0700"] = mark{Stamp: 7}
+		got := c.local(a, a.voted, markPK)
+		if len(got) != len(rows) {
+			t.Errorf("seed %d: %d rows, want %d", seed, len(got), len(rows))
+		}
+		for _, k := range bad {
+			if got[k].Stamp != rows[k].Stamp {
+				t.Errorf("seed %d: row %s is %+v, want %+v", seed, k, got[k], rows[k])
+			}
+		}
+		c.checkDigests(a)
+		if s := a.jobs.Find(RowRepairJob).State(); s.Done != int64(len(bad)) || s.Error != "" {
+			t.Errorf("seed %d: job %+v", seed, s)
+		}
+	}
+}
+
+// Rows that could not be repaired while the other replicas were away hold up no others. They are readable
+// within a minute after the outage.
+func TestRowRepairAfterOutage(t *testing.T) {
+	c, _ := filled(t, 1, 10)
+	a := c.nodes[0]
+	wait := func(d time.Duration, k string, want error) {
+		t.Helper()
+		c.do(a, func(ctx context.Context) {
+			a.env.Sleep(ctx, d)
+			if err := a.read(k); !errors.Is(err, want) {
+				t.Errorf("row %s: %v, want %v", k, err, want)
+			}
+		})
+	}
+	if err := c.model.Isolate("a1"); err != nil {
+		t.Fatal(err)
+	}
+	a.rot(t, "0000")
+	wait(0, "0000", replica.ErrUnreadable)
+	failed := func() bool { return a.jobs.Find(RowRepairJob).State().Error != "" }
+	if err := c.s.RunUntil(time.Minute, failed); err != nil {
+		t.Fatal(err)
+	}
+	c.model.Clear()
+	a.rot(t, "0001")
+	wait(0, "0001", replica.ErrUnreadable)
+	wait(repairDelay+time.Second, "0001", nil)
+	wait(time.Minute-repairDelay-2*time.Second, "0000", nil)
+}

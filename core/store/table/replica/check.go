@@ -1,0 +1,183 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"granary/core/layout"
+	"granary/core/lib/codec"
+	"granary/core/lib/kv"
+	"granary/core/store/table/merkle"
+	"granary/core/store/table/rowkey"
+)
+
+// Check reads all rows of a store. It calls fault for each fault of a row or of the digests, and returns the
+// number of rows of each table.
+//
+// A row is right when its table is known, and its key has the prefix of its partition key. The checksum and
+// encoding of its record must be right, and every vote in it must be for an older head. The table's own
+// Verify must accept it.
+//
+// Cost: a read of all rows, twice.
+func Check(r kv.Reader, registry *Registry, fault func(format string, args ...any)) (rows [256]int64) {
+	r.Ascend([]byte{rowkey.First}, nil, func(key, stored []byte) bool {
+		if key[0] != rowkey.First || len(key) < rowkey.GroupLen {
+			fault("record %.80x: not the key of a row", key)
+			return true
+		}
+		s, err := registry.Schema(ID(rowkey.Table(key)))
+		if err != nil {
+			fault("row %.80x: %w", key, err)
+			return true
+		}
+		rows[key[rowkey.GroupLen-1]]++
+		if err := checkRow(r, s, key, stored); err != nil {
+			_, name, _ := s.Describe()
+			fault("%s row %.160x: %w", name, key[rowkey.GroupLen:], err)
+		}
+		return true
+	})
+	if err := merkle.Check(r, registry.digest); err != nil {
+		fault("%w", err)
+	}
+	return rows
+}
+
+// checkRow returns what is wrong with a row that has this key.
+func checkRow(r kv.Reader, s Schema, key, stored []byte) error {
+	_, _, n := s.Describe()
+	if len(key) < rowkey.GroupLen+n {
+		return fmt.Errorf("a key of %d bytes, at least %d", len(key), rowkey.GroupLen+n)
+	}
+	key = bytes.Clone(key)
+	at := Address{PK: key[rowkey.GroupLen : rowkey.GroupLen+n], Sort: key[rowkey.GroupLen+n:]}
+	if have, want := rowkey.Prefix(key), layout.PrefixOf(at.PK); have != want {
+		return fmt.Errorf("it lies under the prefix %04x, its partition key's is %04x", have, want)
+	}
+	if s.Global() && !bytes.Equal(at.PK, globalPK) {
+		return fmt.Errorf("partition key %x in a global table", at.PK)
+	}
+	return s.verify(NewReader(r, at.PK), at, stored)
+}
+
+// verify implements Schema: what is wrong with a stored row.
+func (t *Table[T]) verify(r *Reader, at Address, stored []byte) error {
+	rec, err := codec.Load[record](stored, t.def.Kind)
+	if err != nil {
+		return err
+	}
+	v, err := t.Decode(rec.Row)
+	if err != nil {
+		return err
+	}
+	var faults []error
+	if len(rec.Votes) > 0 && t.def.Head == nil {
+		faults = append(faults, fmt.Errorf("%d votes in a table without", len(rec.Votes)))
+	}
+	for _, vote := range rec.Votes {
+		if t.def.Head != nil && vote.Compare(t.def.Head(v)) >= 0 {
+			faults = append(faults, fmt.Errorf("it voted for %v, which is not older than the row",
+				vote.Stamp))
+		}
+	}
+	if t.def.Parts != nil && !rec.Lacks {
+		whole, err := t.def.Parts(r, at, v, func(Row) {})
+		if err == nil && !whole {
+			err = errors.New("parts of it are missing now")
+		}
+		faults = append(faults, err)
+	}
+	if entry := t.entryOf(r.KeyOf(t.def.ID, at.Sort), v); entry != nil && r.kv.Get(entry) == nil {
+		faults = append(faults, errors.New("a tombstone that is not in their index"))
+	}
+	if t.def.Verify != nil {
+		faults = append(faults, t.def.Verify(r, at, v))
+	}
+	return errors.Join(faults...)
+}
+
+// Each calls f for the rows of the table in a store, until f returns false. They come in the order of the
+// prefixes of their partition keys. Each skips rows that cannot be decoded: Check names them.
+func (t *Table[T]) Each(r kv.Reader, f func(at Address, v T) bool) {
+	for from := []byte{rowkey.First}; from != nil; {
+		var next []byte
+		r.Ascend(from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
+			if len(key) < rowkey.GroupLen+t.def.PKLen || ID(rowkey.Table(key)) != t.def.ID {
+				next = t.after(key)
+				return false
+			}
+			row, err := t.Unseal(stored)
+			if err != nil {
+				return true
+			}
+			v, err := t.Decode(row)
+			return err != nil || f(t.at(key), v)
+		})
+		from = next
+	}
+}
+
+// RowPrefix is the first byte of the local keys of rows. All other records of a node have lower keys.
+const RowPrefix = rowkey.First
+
+// Name returns the name of a registered table.
+func (r *Registry) Name(id ID) string {
+	s, err := r.Schema(id)
+	if err != nil {
+		return fmt.Sprintf("table %d", id)
+	}
+	_, name, _ := s.Describe()
+	return name
+}
+
+// ScanAt is Scan of a partition key in a store that no node uses.
+func (t *Table[T]) ScanAt(r kv.Reader, pk []byte, f func(sort []byte, v T) bool) error {
+	return t.Scan(NewReader(r, pk), nil, nil, f)
+}
+
+// GetAt is Get in a transaction of the caller.
+func (t *Table[T]) GetAt(r kv.Reader, pk, sort []byte) (v T, ok bool, err error) {
+	return t.Get(NewReader(r, pk), sort)
+}
+
+// after returns the first key after one of another table that may belong to this table.
+func (t *Table[T]) after(key []byte) []byte {
+	if len(key) < rowkey.GroupLen {
+		return append(bytes.Clone(key), 0)
+	}
+	if ID(rowkey.Table(key)) < t.def.ID {
+		return append(bytes.Clone(key[:rowkey.GroupLen-1]), byte(t.def.ID))
+	}
+	if ID(rowkey.Table(key)) == t.def.ID { // too short a key
+		return append(bytes.Clone(key), 0)
+	}
+	next := kv.PrefixEnd(key[:rowkey.GroupLen-1])
+	if len(next) == 0 {
+		return nil
+	}
+	return append(next, 0)
+}
+
+// CheckRecord checks a record of this package that is not a row. known is false for records of other
+// packages.
+func CheckRecord(key, value []byte) (known bool, err error) {
+	checks := []func(_, _ []byte) (bool, error){checkGCState, checkTombstone, checkAcceptor, checkFlag}
+	for _, check := range checks {
+		if known, err = check(key, value); known {
+			return known, err
+		}
+	}
+	return merkle.CheckRecord(key, value)
+}
+
+// checkTombstone checks an entry of the index of tombstones. known is false if it is none.
+func checkTombstone(key, _ []byte) (known bool, err error) {
+	if !bytes.HasPrefix(key, keyTombstone) {
+		return false, nil
+	}
+	if len(key) < tombstoneLen+rowkey.GroupLen || key[tombstoneLen] != rowkey.First {
+		err = errors.New("a tombstone where no row can be")
+	}
+	return true, err
+}

@@ -1,0 +1,58 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/hlc"
+	"granary/core/store/table/merkle"
+)
+
+// TestCheckKnowsVotes finds votes that cannot have been cast, and a row of a global table under a wrong
+// partition key. sim/world tests the other faults that Check finds, with whole nodes.
+func TestCheckKnowsVotes(t *testing.T) {
+	def := markDef()
+	def.Head = func(m mark) Head { return Head{Stamp: hlc.Stamp(m.Stamp)} }
+	registry := &Registry{}
+	tab := Register(registry, def)
+	full := markDef()
+	full.ID, full.Global = def.ID+1, true
+	Register(registry, full)
+	row, err := codec.Marshal(mark{Stamp: 7})
+	if err != nil {
+		t.Fatal(err)
+	}
+	check := func(r record, id ID, pk []byte) string {
+		w := newWriter()
+		stored, err := codec.Seal(kindMark, 1, r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		key := NewReader(w, pk).KeyOf(id, []byte("k"))
+		w.Put(key, stored)
+		tree := merkle.Tree{Writer: w, Hash: tab.digestOf}
+		tree.Change(key, merkle.Digest{}, merkle.OfRow(key, r.Row, false))
+		var faults []string
+		rows := Check(w, registry, func(format string, args ...any) {
+			faults = append(faults, fmt.Errorf(format, args...).Error())
+		})
+		if rows[id] != 1 {
+			t.Errorf("%d rows", rows[id])
+		}
+		return strings.Join(faults, "; ")
+	}
+	pk := slices.Repeat([]byte{1}, def.PKLen)
+	if got := check(record{Row: row, Votes: []Head{{Stamp: 6}}}, def.ID, pk); got != "" {
+		t.Errorf("a vote for an older head: %s", got)
+	}
+	if got := check(record{Row: row, Votes: []Head{{Stamp: 7}}}, def.ID, pk); !strings.Contains(got,
+		"not older than the row") {
+		t.Errorf("a vote for the head: %q", got)
+	}
+	if got := check(record{Row: row}, full.ID, pk); !strings.Contains(got, "in a global table") {
+		t.Errorf("a global row elsewhere: %q", got)
+	}
+}

@@ -1,0 +1,205 @@
+package replica
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+	"granary/core/store/table/merkle"
+)
+
+// digested has tables for tests of digests: two whose rows are compared, and one of parts between them.
+type digested struct {
+	registry    *Registry
+	first, last *Table[mark]
+	parts       *Table[mark]
+}
+
+func newDigested() *digested {
+	d := &digested{registry: &Registry{}}
+	def := markDef()
+	def.ID, def.Name, def.Derived = 201, "part", true
+	d.parts = Register(d.registry, def)
+	def = markDef()
+	def.Head = func(m mark) Head { return Head{Stamp: hlc.Stamp(m.Stamp)} }
+	def.Parts = func(r *Reader, at Address, m mark, f func(Row)) (bool, error) {
+		row, ok, err := d.parts.GetRow(r, partOf(at.Sort, m))
+		if ok {
+			f(row)
+		}
+		return ok || m.Dead, err
+	}
+	def.OnMerge = func(tx *Tx, at Address, old *mark, in, joined mark) error {
+		for _, m := range []*mark{old, &in} {
+			if m != nil && m.Stamp != joined.Stamp {
+				d.parts.Drop(tx, partOf(at.Sort, *m))
+			}
+		}
+		return nil
+	}
+	d.first = Register(d.registry, def)
+	def = markDef()
+	def.ID, def.Name = 202, "last"
+	d.last = Register(d.registry, def)
+	return d
+}
+
+// partOf returns the sort key of the part that a live mark has.
+func partOf(sort []byte, m mark) []byte { return fmt.Appendf(nil, "%s/%d", sort, m.Stamp) }
+
+// merge writes a row of one table, with its part if with is set.
+func (d *digested) merge(t *testing.T, w kv.Writer, tab *Table[mark], pk, sort []byte, m mark, with bool) {
+	t.Helper()
+	tx := &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
+	if with && tab == d.first {
+		if err := d.parts.Merge(tx, partOf(sort, m), mark{Stamp: m.Stamp}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := tab.Merge(tx, sort, m); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// digestKeys returns so many sort keys that some of them begin ranges.
+func digestKeys() (keys [][]byte) {
+	for i := range 300 {
+		keys = append(keys, fmt.Append(nil, i))
+	}
+	return keys
+}
+
+// Digests equal those of a recount after any changes in any order: rows are added, changed and removed, lose
+// and regain their parts, and are undone.
+func TestDigestsEqualARecount(t *testing.T) {
+	for seed := range uint64(8) {
+		r := rand.New(rand.NewPCG(seed, 21))
+		d, w := newDigested(), newWriter()
+		pks := [][]byte{{0}, {7}}
+		keys := digestKeys()
+		for i := range 4000 {
+			tab, pk, sort := choose(r, d.first, d.last), choose(r, pks...), choose(r, keys...)
+			m := mark{Stamp: 1 + r.Uint64N(9), Dead: r.IntN(4) == 0}
+			u := &undoWriter{Writer: w}
+			if r.IntN(4) == 0 {
+				d.remove(u, tab, pk, sort)
+			} else {
+				d.merge(t, u, tab, pk, sort, m, r.IntN(3) > 0)
+			}
+			if r.IntN(5) == 0 {
+				u.rollback()
+			}
+			if i%100 > 0 {
+				continue
+			}
+			if err := merkle.Check(w, d.registry.digest); err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+		}
+	}
+}
+
+// Rows rot. Others are added, changed and removed beside them, and split the ranges between them. Once all
+// unreadable rows are repaired or removed, the digests are those of a recount.
+func TestDigestsAfterRot(t *testing.T) {
+	for seed := range uint64(8) {
+		r := rand.New(rand.NewPCG(seed, 24))
+		d, w := newDigested(), newWriter()
+		pk := []byte{0}
+		keys, rots := digestKeys(), 0
+		local := func(sort []byte) []byte {
+			return NewReader(nil, pk).KeyOf(d.last.def.ID, sort)
+		}
+		for range 100 {
+			for range 20 {
+				sort, m := choose(r, keys...), mark{Stamp: 1 + r.Uint64N(9)}
+				key := local(sort)
+				stored := w.Get(key)
+				_, unreadable := d.last.Unseal(stored)
+				switch {
+				case stored == nil || unreadable == nil && r.IntN(2) == 0:
+					d.merge(t, w, d.last, pk, sort, m, false)
+				case unreadable == nil && r.IntN(2) == 0:
+					d.remove(w, d.last, pk, sort)
+				case unreadable == nil || r.IntN(3) == 0:
+					rotten := bytes.Clone(stored)
+					rots++ // so that no bit turns back
+					rotten[rots%len(rotten)] ^= 1 << (rots / len(rotten) % 8)
+					w.Put(key, rotten)
+				default:
+					d.repair(t, r, w, pk, sort, m)
+				}
+			}
+			for _, sort := range keys {
+				if stored := w.Get(local(sort)); stored != nil {
+					if _, err := d.last.Unseal(stored); err != nil {
+						d.repair(t, r, w, pk, sort, mark{Stamp: 3})
+					}
+				}
+			}
+			if err := merkle.Check(w, d.registry.digest); err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+		}
+	}
+}
+
+// A row rots together with its part. The row is repaired first, and lacks the part until that is repaired.
+func TestRepairBesideRottenPart(t *testing.T) {
+	d, w, pk, sort, m := newDigested(), newWriter(), []byte{0}, []byte("k"), mark{Stamp: 5}
+	d.merge(t, w, d.first, pk, sort, m, true)
+	tx := &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
+	key := tx.KeyOf(d.first.def.ID, sort)
+	part := tx.KeyOf(d.parts.def.ID, partOf(sort, m))
+	for _, k := range [][]byte{key, part} {
+		rotten := bytes.Clone(w.Get(k))
+		rotten[len(rotten)/2] ^= 1
+		w.Put(k, rotten)
+	}
+	value, err := codec.Marshal(m)
+	if err == nil {
+		err = d.first.Replace(tx, key, w.Get(key), value)
+	}
+	rec, bad := codec.Load[record](w.Get(key), d.first.def.Kind)
+	if err != nil || bad != nil || !rec.Lacks {
+		t.Errorf("%v, %v, lacks %v", err, bad, rec.Lacks)
+	}
+	if err := merkle.Check(w, d.registry.digest); err != nil {
+		t.Error(err)
+	}
+}
+
+// repair repairs an unreadable row, or removes it: as a repair does that finds no copy, as DropSurplus does,
+// or as Remove does.
+func (d *digested) repair(t *testing.T, r *rand.Rand, w kv.Writer, pk, sort []byte, m mark) {
+	t.Helper()
+	tx := &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
+	key := tx.KeyOf(d.last.def.ID, sort)
+	value, err := codec.Marshal(m)
+	switch {
+	case err != nil:
+	case r.IntN(3) > 0:
+		err = d.last.Replace(tx, key, w.Get(key), value)
+	case r.IntN(2) > 0:
+		err = d.last.Replace(tx, key, w.Get(key), nil)
+	default:
+		err = d.last.drop(tx, key, w.Get(key))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// remove deletes a row as the collection of tombstones will.
+func (d *digested) remove(w kv.Writer, tab *Table[mark], pk, sort []byte) {
+	key := NewReader(nil, pk).KeyOf(tab.def.ID, sort)
+	stored := w.Get(key)
+	if stored == nil {
+		return
+	}
+	tab.remove(&Tx{w: w}, key, stored)
+}

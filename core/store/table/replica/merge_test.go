@@ -1,0 +1,219 @@
+package replica
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"granary/core/cluster/quorum"
+	"granary/core/lib/codec"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/overlay"
+)
+
+func TestRecordIsGolden(t *testing.T) {
+	rec := record{Row: []byte("row"), Votes: []Head{{Stamp: 5, ID: [16]byte{1}}}, Forgot: 3}
+	got, err := codec.Seal(kindMark, 1, rec)
+	want := "f101a30143726f770281a20105025001000000000000000000000000000000" + "0303"
+	if err != nil || fmt.Sprintf("%x", got[:len(got)-4]) != want {
+		t.Errorf("%x, %v\nwant %s", got[:len(got)-4], err, want)
+	}
+}
+
+// voter applies writes of one voted row to one replica.
+type voter struct {
+	t   *testing.T
+	tab *Table[mark]
+	w   kv.Writer
+}
+
+func newVoter(t *testing.T) *voter {
+	def := markDef()
+	def.Head = func(m mark) Head { return Head{Stamp: hlc.Stamp(m.Stamp)} }
+	return &voter{t: t, tab: &Table[mark]{def: def}, w: newWriter()}
+}
+
+func newWriter() *overlay.Overlay {
+	w := overlay.New()
+	w.Reset(emptyReader{})
+	return w
+}
+
+// emptyReader is a store without rows.
+type emptyReader struct{ kv.Reader }
+
+func (emptyReader) Get([]byte) []byte                                   { return nil }
+func (emptyReader) Ascend(_, _ []byte, _ func(key, value []byte) bool)  {}
+func (emptyReader) Descend(_, _ []byte, _ func(key, value []byte) bool) {}
+
+func (v *voter) apply(m mark, byMerge bool) quorum.Answer {
+	v.t.Helper()
+	tx := &Tx{Reader: *NewReader(v.w, markPK), w: v.w, stampMax: hlc.StampMax}
+	if byMerge {
+		tx.origin = AntiEntropy
+	}
+	row, err := codec.Marshal(m)
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	b, err := v.tab.apply(tx, Address{markPK, []byte("k")}, row)
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	return b
+}
+
+// A replica gives the same vote on a stamp for ever: Newest if the row was the newest when it first came,
+// from any sender, else Superseded. Only when it has forgotten the vote does it answer Stored.
+func TestVoteIsOnceAndForEver(t *testing.T) {
+	for seed := range uint64(500) {
+		r := rand.New(rand.NewPCG(seed, 6))
+		v := newVoter(t)
+		first := map[uint64]quorum.Vote{}
+		var newest uint64
+		for range 60 {
+			stamp := 1 + r.Uint64N(40)
+			got := v.apply(mark{Stamp: stamp}, r.IntN(3) == 0)
+			want, known := first[stamp]
+			if !known {
+				want = quorum.Superseded
+				if stamp > newest {
+					want, newest = quorum.Newest, stamp
+				}
+				first[stamp] = want
+			}
+			if got.Vote != want || got.Vote == quorum.Superseded && got.Head != hlc.Stamp(newest) {
+				t.Fatalf("seed %d: stamp %d: %+v; want vote %d, newest %d", seed, stamp, got, want, newest)
+			}
+		}
+	}
+}
+
+// Votes that are forgotten, by number or by age, become Stored.
+func TestForgottenVotesAreNoVotes(t *testing.T) {
+	v := newVoter(t)
+	for stamp := range uint64(votesMax + 3) {
+		v.apply(mark{Stamp: 10 + stamp}, false)
+	}
+	votes := map[uint64]quorum.Vote{10: quorum.Stored, 11: quorum.Stored, 5: quorum.Stored, 12: quorum.Newest}
+	for stamp, want := range votes {
+		if got := v.apply(mark{Stamp: stamp}, false).Vote; got != want {
+			t.Errorf("stamp %d: vote %d, want %d", stamp, got, want)
+		}
+	}
+	v = newVoter(t)
+	old := hlc.Stamp(1 << 40)
+	v.apply(mark{Stamp: uint64(old)}, false)
+	v.apply(mark{Stamp: uint64(old.Add(voteAge) + 1)}, false)
+	if got := v.apply(mark{Stamp: uint64(old)}, false).Vote; got != quorum.Stored {
+		t.Errorf("an old vote: %d, want Stored", got)
+	}
+}
+
+// Replicas that got the same rows in other orders, some twice, hold the same value.
+func TestApplyIsAJoin(t *testing.T) {
+	for seed := range uint64(200) {
+		r := rand.New(rand.NewPCG(seed, 7))
+		var rows []mark
+		for range 8 {
+			rows = append(rows, mark{Stamp: r.Uint64N(6), Dead: r.IntN(2) == 0})
+		}
+		var have []mark
+		for range 2 {
+			v := newVoter(t)
+			for _, i := range append(r.Perm(8), r.Perm(8)...) {
+				v.apply(rows[i], false)
+			}
+			m, ok, err := v.tab.Get(NewReader(v.w, markPK), []byte("k"))
+			if !ok || err != nil {
+				t.Fatal(err)
+			}
+			have = append(have, m)
+		}
+		if have[0].Stamp != have[1].Stamp || have[0].Dead != have[1].Dead {
+			t.Fatalf("seed %d: %+v and %+v", seed, have[0], have[1])
+		}
+	}
+}
+
+func TestUndoTakesBackEverything(t *testing.T) {
+	for seed := range uint64(300) {
+		r := rand.New(rand.NewPCG(seed, 8))
+		w := newWriter()
+		dump := func() (all []string) {
+			for _, k := range []string{"a", "b", "c"} {
+				all = append(all, fmt.Sprintf("%v", w.Get([]byte(k))))
+			}
+			return all
+		}
+		change := func(w kv.Writer) {
+			for range r.IntN(6) {
+				if k := []byte(choose(r, "a", "b", "c")); r.IntN(3) == 0 {
+					w.Delete(k)
+				} else {
+					w.Put(k, []byte(choose(r, "", "x", "y")))
+				}
+			}
+		}
+		change(w)
+		before := dump()
+		u := &undoWriter{Writer: w}
+		change(u)
+		u.rollback()
+		if after := dump(); !slices.Equal(before, after) {
+			t.Fatalf("seed %d: %q, then %q", seed, before, after)
+		}
+	}
+}
+
+// rowOf agrees with the decoder on every form of a record.
+func TestRowOf(t *testing.T) {
+	for _, n := range []int{0, 1, 23, 24, 255, 256, 65_535, 65_536, 200_000} {
+		both := record{Votes: make([]Head, 32), Forgot: 1 << 60}
+		for _, rec := range []record{{}, {Votes: []Head{{Stamp: 5}}}, {Forgot: 9}, both} {
+			rec.Row = bytes.Repeat([]byte{7}, n)
+			b, err := codec.Marshal(rec)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if row, ok := rowOf(b); !ok || !bytes.Equal(row, rec.Row) {
+				t.Errorf("row of %d bytes: %d, %v", n, len(row), ok)
+			}
+		}
+	}
+}
+
+// TestMirror: a node copies a replica that lacks its row. The row was deleted there if it is as old as the GC
+// watermark. If it is newer, that replica does not have it yet. That is so, too, if it is a change of an
+// older object: a version that was deleted or locked.
+func TestMirror(t *testing.T) {
+	const watermark = 10
+	for name, tt := range map[string]struct {
+		head, oldest, decided hlc.Stamp
+		left                  bool
+	}{
+		"deleted there":                {5, 5, 0, false},
+		"deleted, with a ballot since": {5, 5, 15, false},
+		"new":                          {15, 15, 0, true},
+		"a change of an old one":       {15, 5, 15, true},
+	} {
+		def := markDef()
+		def.Head = func(mark) Head { return Head{Stamp: tt.head} }
+		def.Decided = func(mark) Ballot { return Ballot{Stamp: tt.decided} }
+		def.Decide = func(m mark, _ Ballot) mark { return m }
+		def.Newest = func(mark) hlc.Stamp { return max(tt.head, tt.decided) }
+		def.Oldest = func(mark) hlc.Stamp { return tt.oldest }
+		def.Tombstone = func(mark) bool { return false }
+		v := &voter{t: t, tab: Register(&Registry{}, def), w: newWriter()}
+		v.apply(mark{Stamp: uint64(tt.head)}, false)
+		tx := &Tx{Reader: *NewReader(v.w, markPK), w: v.w}
+		left, err := v.tab.mirror(tx, tx.KeyOf(def.ID, []byte("k")), watermark, false)
+		_, there, e := v.tab.Get(&tx.Reader, []byte("k"))
+		if err != nil || e != nil || left != tt.left || there != left {
+			t.Errorf("%s: left %v, there %v; %v, %v", name, left, there, err, e)
+		}
+	}
+}

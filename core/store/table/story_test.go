@@ -1,0 +1,276 @@
+package table
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/golden"
+	"granary/core/lib/hlc"
+	"granary/core/store/table/rowkey"
+	"granary/netsim"
+	"granary/sim/sched"
+)
+
+// TestStories runs the stories in testdata/stories. The flag -update rewrites their output. A line such as
+// "# mutant: NAME" names a mutant with which the last command of the story must have another output.
+func TestStories(t *testing.T) {
+	files, err := filepath.Glob("testdata/stories/*.txt")
+	if err != nil || len(files) == 0 {
+		t.Fatal("no stories", err)
+	}
+	for _, path := range files {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var mutants []string
+		for line := range strings.Lines(string(text)) {
+			if name, ok := strings.CutPrefix(line, "# mutant: "); ok {
+				mutants = append(mutants, strings.TrimSpace(name))
+			}
+		}
+		for _, mutant := range sched.Variants(mutants...) {
+			t.Run(strings.TrimSuffix(filepath.Base(path), ".txt")+mutant, func(t *testing.T) {
+				s := &story{testCluster: newGCCluster(t, mutant), sent: map[string]cell{}}
+				for _, n := range s.nodes {
+					s.guards(n, inSync)
+				}
+				got := golden.Replay(t, path, s.execute)
+				if mutant == "" {
+					golden.Check(t, path, got)
+					return
+				}
+				end := got[strings.LastIndex(got, "> "):]
+				if t.Logf("the end with the mutant: %s", end); strings.HasSuffix(string(text), end) {
+					t.Error("that is the end without it, too")
+				}
+			})
+		}
+	}
+}
+
+// story is a test cluster with one row. The values of that are letters, or tombstone.
+type story struct {
+	*testCluster
+	level Consistency
+	sent  map[string]cell // the last attempt of each write, by its value
+	round uint64          // of garbage collection
+	upTo  hlc.Stamp       // the timestamp that the round closes
+	ahead time.Duration   // the error of the next writer's clock
+	out   string
+}
+
+const tombstone = "tombstone"
+
+// commands are what may happen in a story. Each _ is an argument.
+var commands = []struct {
+	form string
+	run  func(s *story, a []string)
+}{
+	// Clients. A wrong clock is corrected before a write is sent again.
+	{"_ writes _", func(s *story, a []string) { s.write(s.node(a[0]), a[1]) }},
+	{"_ writes _ in the background", func(s *story, a []string) {
+		n := s.node(a[0])
+		n.env.Go("writer", func() { s.say("%s: %s", a[1], s.send(n, a[1])) })
+	}},
+	{"_ deletes", func(s *story, a []string) { s.write(s.node(a[0]), tombstone) }},
+	{"the clock of the next writer is wrong by _", func(s *story, a []string) { s.ahead = s.duration(a[0]) }},
+	{"_ reads", func(s *story, a []string) { s.read(s.node(a[0])) }},
+	{"from now on reads and writes are monotonic", func(s *story, _ []string) { s.level = Monotonic }},
+
+	// Copies of a write that were long on their way.
+	{"_ pauses before it sends _", func(s *story, a []string) { s.cell(a[1], s.stamp()) }},
+	{"late _ reaches _", func(s *story, a []string) { s.late(a, writeRequest{}) }},
+	{"late _ reaches _ by read repair", func(s *story, a []string) { s.late(a, writeRequest{Merge: true}) }},
+	{"late _ reaches _ by write-back", func(s *story, a []string) { s.late(a, writeRequest{Back: true}) }},
+
+	// Replicas and their stores.
+	{"rows", func(s *story, _ []string) {
+		all := s.all()
+		s.say("a: %s, b: %s, c: %s", valueOf(all[0]), valueOf(all[1]), valueOf(all[2]))
+	}},
+	{"only _ has _", func(s *story, a []string) { s.put(s.node(a[0]), s.cell(a[1], s.stamp())) }},
+	{"_ syncs with _", func(s *story, a []string) { s.compare(s.node(a[0]), s.node(a[1])) }},
+	{"_ syncs with _ in the background", func(s *story, a []string) {
+		from, with := s.node(a[0]), s.node(a[1])
+		from.env.Go("sync", func() { s.failed(from.sync(from.env.Background(), with)) })
+	}},
+	{"_ loses its store", func(s *story, a []string) { s.empty(s.node(a[0])) }},
+	{"_ is rolled back to _", func(s *story, a []string) {
+		s.empty(s.node(a[0]))
+		s.put(s.node(a[0]), s.sent[a[1]])
+	}},
+	{"_ recovers", func(s *story, a []string) { s.resync(s.node(a[0])) }},
+	{"_ begins to copy from _", func(s *story, a []string) {
+		s.takeOver(s.node(a[0]), s.node(a[1]), []rowkey.Range{rowkey.Under(0, 0xffff)})
+	}},
+	{"the row of _ is corrupted", func(s *story, a []string) {
+		s.repairRows()
+		s.node(a[0]).rot(s.t, keyOf(s.nodes[0].cells, "k"))
+	}},
+	{"_ drops its row", func(s *story, a []string) {
+		cells := s.nodes[0].cells
+		key := keyOf(cells, "k")
+		s.transact(s.node(a[0]), func(tx *Tx) error {
+			return cells.Replace(tx, key, tx.Records().Get(key), nil)
+		})
+	}},
+
+	// A layout change: a alone has a replica at first, and other nodes have them later.
+	{"the layout changes from a to _", func(s *story, a []string) { s.changeLayout(a[0]) }},
+	{"_ reads with the old layout", func(s *story, a []string) {
+		view := s.view
+		s.view = migration.View{Layout: 1, Live: view.Live[:1]}
+		s.read(s.node(a[0]))
+		s.view = view
+	}},
+	{"the old layout is retired", func(s *story, _ []string) { s.retireLayout() }},
+
+	// Garbage collection of all that is older. A round begins with a closed timestamp, and repairs until all
+	// replicas are equal. It ends when the GC watermark rises, and tombstones below it are removed.
+	{"gc", func(s *story, _ []string) { s.failed(s.collect(s.nodes[0], s.stamp()-1)) }},
+	{"gc begins", func(s *story, _ []string) { s.beginRound() }},
+	{"gc ends", func(s *story, _ []string) { s.endRound(s.nodes...) }},
+	{"gc ends at _", func(s *story, a []string) { s.endRound(s.node(a[0])) }},
+
+	// Time and the network.
+	{"_ pass", func(s *story, a []string) { s.run(s.duration(a[0])) }},
+	{"_ is cut off", func(s *story, a []string) { s.failed(s.model.Isolate(a[0])) }},
+	{"_ cannot send to _", func(s *story, a []string) { s.failed(s.model.CutOneWay(a[0], a[1])) }},
+	{"_ needs _ to reach _", func(s *story, a []string) {
+		s.failed(s.model.Degrade(a[0], a[2], netsim.Extra{Delay: s.duration(a[1])}))
+	}},
+	{"the network heals", func(s *story, _ []string) { s.model.Clear() }},
+}
+
+// execute runs a command and returns its output.
+func (s *story) execute(words []string) string {
+	for _, c := range commands {
+		var args []string
+		if slices.EqualFunc(strings.Fields(c.form), words, func(form, word string) bool {
+			if form == "_" {
+				args = append(args, word)
+			}
+			return form == "_" || form == word
+		}) {
+			s.out = ""
+			c.run(s, args)
+			return s.out
+		}
+	}
+	s.t.Fatalf("unknown command %q", words)
+	return ""
+}
+
+func (s *story) say(format string, args ...any) { s.out += fmt.Sprintf(format, args...) + "\n" }
+
+// failed tells of an error only which nodes it names.
+func (s *story) failed(err error) {
+	if err == nil {
+		return
+	}
+	why := "failed"
+	for _, n := range s.nodes {
+		if strings.Contains(err.Error(), n.env.Self().Short()) {
+			why += " because of " + n.name[:1]
+		}
+	}
+	s.say("%s", why)
+}
+
+func (s *story) node(name string) *testNode {
+	i := strings.Index("abc", name)
+	if i < 0 {
+		s.t.Fatalf("no node %q", name)
+	}
+	return s.nodes[i]
+}
+
+func (s *story) duration(text string) time.Duration {
+	d, err := time.ParseDuration(text)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return d
+}
+
+// cell returns an attempt to write a value.
+func (s *story) cell(value string, at hlc.Stamp) cell {
+	v := cell{at.Add(s.ahead), value[0]}
+	if value == tombstone {
+		v.Write = wiped
+	}
+	s.sent[value], s.ahead = v, 0
+	return v
+}
+
+func valueOf(id byte) string {
+	return cmp.Or(map[byte]string{0: "nothing", wiped: tombstone}[id], string(rune(id)))
+}
+
+func (s *story) write(n *testNode, value string) {
+	var outcome string
+	trips := s.do(n, func(context.Context) { outcome = s.send(n, value) })
+	s.say("%s%s", outcome, map[int]string{2: " after 2 round trips"}[trips])
+}
+
+func (s *story) send(n *testNode, value string) string {
+	item := Item{Voted: func(at hlc.Stamp) ([]Row, error) {
+		row, err := n.cells.Row([]byte("k"), s.cell(value, at))
+		return []Row{row}, err
+	}}
+	ctx := WithConsistency(n.env.Background(), s.level)
+	_, err := n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK, Items: []Item{item}})
+	if errors.Is(err, quorum.ErrUnknown) {
+		return "outcome unknown"
+	}
+	return outcomes[err == nil]
+}
+
+var outcomes = map[bool]string{true: "acknowledged", false: "not acknowledged"}
+
+func (s *story) read(n *testNode) {
+	s.do(n, func(ctx context.Context) {
+		id, err := n.get(WithConsistency(ctx, s.level))
+		if err != nil {
+			s.t.Error(err)
+		}
+		s.say("%s", valueOf(id%wiped)) // a client does not see tombstones
+	})
+}
+
+// late brings a copy of a write to a replica.
+func (s *story) late(a []string, how writeRequest) {
+	s.say("%s", outcomes[s.comes(s.node(a[1]), s.sent[a[0]], how) == quorum.Newest])
+}
+
+func (s *story) beginRound() {
+	s.round, s.upTo = s.round+1, s.stamp()-1
+	s.do(s.nodes[0], func(ctx context.Context) {
+		c, group := s.nodes[0].tables.collector, s.group()
+		err := c.Close(ctx, group, s.round, s.upTo)
+		s.failed(errors.Join(err, c.Level(ctx, group)))
+	})
+}
+
+func (s *story) endRound(at ...*testNode) {
+	group := s.group()
+	group.Set.Nodes = nil
+	for _, n := range at {
+		group.Set.Nodes = append(group.Set.Nodes, n.env.Self())
+	}
+	s.do(s.nodes[0], func(ctx context.Context) {
+		s.failed(s.nodes[0].tables.collector.Raise(ctx, group, s.round, s.upTo))
+	})
+	s.drop(at)
+}

@@ -1,0 +1,90 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"granary/core/cluster/quorum"
+	"granary/core/store/table/repair"
+	"granary/sim/sched"
+)
+
+// rot flips a bit of a node's stored row.
+func (n *testNode) rot(t *testing.T, key []byte) {
+	t.Helper()
+	draws := 0
+	if !n.image.FlipBitFrom(key, func() uint64 { draws++; return uint64(draws-1) * 77 }) {
+		t.Fatalf("no row %q", key)
+	}
+}
+
+// repairRows starts the row repair of every node.
+func (c *testCluster) repairRows() {
+	for _, n := range c.nodes {
+		c.do(n, func(context.Context) { n.tables.StartRowRepair() })
+	}
+}
+
+// fetch reads a voted row at a quorum.
+func (c *testCluster) fetch(n *testNode, sort string) (v mark, ok bool, err error) {
+	c.t.Helper()
+	c.do(n, func(ctx context.Context) {
+		var f *Fetched
+		if f, err = n.tables.Fetch(ctx, "row", markPK, []byte(sort), "a row"); err == nil {
+			v, ok, err = Joined(f, n.marks, []byte(sort))
+			f.Close()
+		}
+	})
+	return v, ok, err
+}
+
+// Two replicas have acknowledged a row. It rots at one of them, and the other is away. The third replica
+// missed the write, so its word is not enough. When the other is back the row is repaired, and a read then
+// needs only the repaired one.
+func TestStoryUnreadableRow(t *testing.T) {
+	const mutant = "table: an unreadable row is absent"
+	for _, r := range sched.Variants(mutant) {
+		for seed := range uint64(3) {
+			c := newTestCluster(t, seed, false, r)
+			c.warm()
+			c.repairRows()
+			a, b, late := c.nodes[0], c.nodes[1], c.nodes[2]
+			for _, n := range []*testNode{a, b} {
+				c.have(n, n.marks, markPK, marks{"k": {Stamp: 5}})
+			}
+			a.rot(t, keyOf(a.marks, "k"))
+			if err := c.model.Isolate("b"); err != nil {
+				t.Fatal(err)
+			}
+			_, ok, err := c.fetch(late, "k")
+			if denied := !ok && err == nil; denied != (r != "") {
+				t.Fatalf("seed %d, mutant %q: denied %v, %v", seed, r, denied, err)
+			}
+			if r != "" {
+				continue
+			}
+			if !errors.Is(err, ErrUnreadable) || !errors.Is(err, quorum.ErrUnavailable) {
+				t.Errorf("seed %d: %v", seed, err)
+			}
+			c.do(a, func(ctx context.Context) { a.env.Sleep(ctx, time.Minute) })
+			if s := a.jobs.Find(repair.RowRepairJob).State(); s.Done != 0 || s.Total != 1 || s.Error == "" {
+				t.Errorf("seed %d: repaired from too few: %+v", seed, s)
+			}
+			if err := c.model.Rejoin("b"); err != nil {
+				t.Fatal(err)
+			}
+			c.do(a, func(ctx context.Context) { a.env.Sleep(ctx, 2*time.Minute) })
+			if err := c.model.Isolate("b"); err != nil {
+				t.Fatal(err)
+			}
+			if v, ok, err := c.fetch(late, "k"); !ok || v.Stamp != 5 {
+				t.Errorf("seed %d: after the repair: %+v, %v, %v", seed, v, ok, err)
+			}
+			if s := a.jobs.Find(repair.RowRepairJob).State(); s.Done != 1 || s.Error != "" {
+				t.Errorf("seed %d: job %+v", seed, s)
+			}
+		}
+	}
+}

@@ -1,0 +1,101 @@
+package table
+
+import (
+	"context"
+	"fmt"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/kv"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+)
+
+// Span is the rows of a table, under one partition key, with sort keys in [Start, End).
+type Span struct {
+	Table ID     `cbor:"1,keyasint"`
+	Start []byte `cbor:"2,keyasint,omitempty"`
+	End   []byte `cbor:"3,keyasint,omitempty"` // nil: no bound
+}
+
+type usageRequest struct {
+	PK    []byte         `cbor:"1,keyasint"`
+	Spans []Span         `cbor:"2,keyasint"`
+	Plan  migration.Plan `cbor:"3,keyasint,omitzero"`
+}
+
+type usageResponse struct {
+	Usage []Usage `cbor:"1,keyasint"` // of the spans
+}
+
+// methodUsage goes from a coordinator to a replica: it returns what the rows of a partition key stand for.
+var methodUsage = rpc.NewMethod[usageRequest, usageResponse]("table.usage", rpc.Meta)
+
+// spansMax bounds the spans of one request.
+const spansMax = 8
+
+func (t *Tables) handleUsage(_ context.Context, _ rt.NodeID, req *usageRequest) (*usageResponse, error) {
+	if len(req.Spans) > spansMax {
+		return nil, fmt.Errorf("usage of %d spans, at most %d: %w", len(req.Spans), spansMax,
+			rpc.ErrMalformed)
+	}
+	resp := &usageResponse{}
+	err := t.store.View(func(r kv.Reader) error {
+		if err := migration.AdmitRead(t.env, r, req.Plan); err != nil {
+			return err
+		}
+		at := replica.NewReader(r, req.PK)
+		for _, s := range req.Spans {
+			resp.Usage = append(resp.Usage, t.LocalUsage(at, s.Table, s.Start, s.End))
+		}
+		return nil
+	})
+	return resp, err
+}
+
+// Usage returns what the rows of each span stand for. While replicas differ, each number is the greatest of a
+// read quorum.
+//
+// Errors: *quorum.Error.
+// Cost: 1 round, and little work however many rows there are; see replica.Store.LocalUsage.
+func (t *Tables) Usage(ctx context.Context, pk []byte, subject string, spans ...Span) (all []Usage,
+	err error) {
+	err = t.planned(ctx, func() (migration.View, error) { return t.view(pk) },
+		func(v migration.View) (fails []quorum.Failure, err error) {
+			all, fails, err = t.usageOnce(ctx, v, subject, usageRequest{pk, spans, v.Plan()})
+			return fails, err
+		})
+	return all, err
+}
+
+func (t *Tables) usageOnce(ctx context.Context, v migration.View, subject string, req usageRequest) ([]Usage,
+	[]quorum.Failure, error) {
+	ctx, cancel := t.env.WithTimeout(ctx, ReadTimeout)
+	defer cancel()
+	set := v.ReadSet()
+	round := quorum.Start(t.quorum, t.topology.Nearest(set.Nodes), 0, ReadTimeout,
+		func(ctx context.Context, to rt.NodeID) (*usageResponse, error) {
+			return methodUsage.Call(ctx, t.endpoint, to, &req)
+		})
+	defer round.Close()
+	all := make([]Usage, len(req.Spans))
+	tally := quorum.NewReadTally(set.Reading())
+	for reply := range round.Gather(ctx, 0, tally) {
+		if reply.Err == nil && len(reply.Value.Usage) != len(all) {
+			reply.Err = fmt.Errorf("usage of %d spans, asked for %d: %w", len(reply.Value.Usage), len(all),
+				rpc.ErrMalformed)
+		}
+		if reply.Err == nil {
+			for i, u := range reply.Value.Usage {
+				all[i] = Usage{Count: max(all[i].Count, u.Count), Bytes: max(all[i].Bytes, u.Bytes),
+					Metadata: max(all[i].Metadata, u.Metadata)}
+			}
+		}
+		tally.Add(reply.Node, reply.Answer(quorum.Stored))
+	}
+	if tally.Verdict(false) != quorum.Acked {
+		return nil, tally.Failures(), t.missed("read", subject, tally, round.Err())
+	}
+	return all, nil, nil
+}

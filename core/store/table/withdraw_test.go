@@ -1,0 +1,59 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"granary/core/store/table/replica"
+)
+
+// TestRefusalIsFinal: a write is refused after one replica has accepted its proposal. The refusal is reported
+// only if nobody can decide that proposal any more.
+func TestRefusalIsFinal(t *testing.T) {
+	for _, finisher := range []string{"after the refusal", "before the refusal"} {
+		c := newTestCluster(t, 0, false)
+		c.warm()
+		a, b, far := c.nodes[0], c.nodes[1], c.nodes[2]
+		stamp := func() (ballot Ballot) {
+			ballot.Stamp = max(a.tables.clock.Last(), b.tables.clock.Last(), b.tables.clock.Wall()) + 1
+			return ballot
+		}
+		mine := &replica.Proposal{Ballot: stamp()}
+		mine.Head = Head{}.Next(mine.Ballot.Stamp, [16]byte{1})
+		row, _ := b.locks.Row(lockRow.Sort, lock{Head: mine.Head, Holder: 1})
+		mine.Rows = []Row{row}
+		accept := func(n *testNode) {
+			ask := &replica.Ask{Phase: replica.Accept, Row: lockRow, Ballot: stamp(), Proposal: mine}
+			n.env.Go("accept", func() {
+				if _, err := n.tables.handleDecide(n.env.Background(), n.env.Self(), ask); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		accept(far)
+		c.run(time.Second)
+		if err := c.model.Cut(b.name, far.name); err != nil {
+			t.Fatal(err)
+		}
+		var result error
+		c.do(b, func(ctx context.Context) {
+			write := &contest{decider: decider{Tables: b.tables, row: lockRow}, mine: mine, slow: true}
+			write.Judge = func(*Fetched) error {
+				if finisher == "after the refusal" {
+					_ = c.model.Isolate(b.name)
+					return errHeld
+				}
+				accept(a)
+				accept(far)
+				return errors.Join(errHeld, b.env.Sleep(ctx, time.Second))
+			}
+			_, result = write.attempt(ctx)
+		})
+		if errors.Is(result, errHeld) {
+			t.Errorf("the write is refused, but another node can decide it %s", finisher)
+		}
+		c.s.Stop()
+	}
+}

@@ -1,0 +1,114 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+
+	"granary/core/lib/hlc"
+)
+
+// A refused item changes nothing, and the others of its batch are applied.
+func TestRefusedItems(t *testing.T) {
+	c := newTestCluster(t, 1, false)
+	n := c.nodes[0]
+	item := func(sort string) Item {
+		with, err := n.lists.Row([]byte("with "+sort), mark{Stamp: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return Item{With: []Row{with}, Voted: func(s hlc.Stamp) ([]Row, error) {
+			row, err := n.marks.Row([]byte(sort), mark{Stamp: uint64(s)})
+			return []Row{row}, err
+		}}
+	}
+	// The refused row comes after one that was stored already.
+	late := item("x")
+	row, err := n.marks.Row([]byte("refused"), mark{Stamp: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	late.With = append(late.With, row)
+	c.do(n, func(ctx context.Context) {
+		items := []Item{item("a"), late, item("b")}
+		res := n.tables.Write(ctx, Write{Subject: "three", PK: markPK, Items: items})
+		if res[0].Err != nil || res[2].Err != nil || !errors.Is(res[1].Err, &Refusal{Code: "no"}) {
+			t.Errorf("%v", res)
+		}
+		_, err := n.tables.WriteOne(ctx, Write{PK: markPK, Items: []Item{late}})
+		if !errors.Is(err, &Refusal{Code: "no"}) {
+			t.Error(err)
+		}
+	})
+	for _, n := range c.nodes {
+		if got := c.local(n, n.marks, markPK).keys(); !slices.Equal(got, []string{"a", "b"}) {
+			t.Errorf("%s has %q", n.name, got)
+		}
+		if got := c.local(n, n.lists, markPK).keys(); !slices.Equal(got, []string{"with a", "with b"}) {
+			t.Errorf("%s has %q", n.name, got)
+		}
+	}
+}
+
+// A quorum has a newer stamp than a write. The write is retried with a stamp above it, and can be read back.
+func TestWriteExceedsNewerStamp(t *testing.T) {
+	c := newTestCluster(t, 2, false)
+	c.warm()
+	ahead := uint64(0)
+	c.do(c.nodes[0], func(context.Context) {
+		ahead = uint64(hlc.At(c.nodes[0].env.Wall()).Add(hlc.SkewMax / 2))
+	})
+	for _, n := range c.nodes[:2] {
+		c.have(n, n.marks, markPK, marks{"k": {Stamp: ahead}})
+	}
+	n := c.nodes[2]
+	var stamp hlc.Stamp
+	trips := c.do(n, func(ctx context.Context) {
+		voted := func(s hlc.Stamp) ([]Row, error) {
+			row, err := n.marks.Row([]byte("k"), mark{Stamp: uint64(s), Dead: true})
+			return []Row{row}, err
+		}
+		var err error
+		stamp, err = n.tables.WriteOne(ctx, Write{PK: markPK, Items: []Item{{Voted: voted}}})
+		if err != nil || uint64(stamp) <= ahead {
+			t.Errorf("stamp %v, %v; the head was %v", stamp, err, hlc.Stamp(ahead))
+		}
+	})
+	if trips != 2 {
+		t.Errorf("%d round trips", trips)
+	}
+}
+
+// A Fetch joins the rows of a read quorum, and sends them to the replicas that lack them.
+func TestFetchRepairs(t *testing.T) {
+	c := newTestCluster(t, 3, false)
+	c.warm()
+	c.have(c.nodes[1], c.nodes[1].marks, markPK, marks{"k": {Stamp: 5}})
+	c.have(c.nodes[2], c.nodes[2].marks, markPK, marks{"k": {Stamp: 7, Dead: true}})
+	n := c.nodes[0]
+	trips := c.do(n, func(ctx context.Context) {
+		f, err := n.tables.Fetch(ctx, "row", markPK, []byte("k"), "k")
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer f.Close()
+		for f.More(ctx) {
+		}
+		if m, ok, err := Joined(f, n.marks, []byte("k")); !ok || err != nil || m.Stamp != 7 {
+			t.Errorf("%+v, %v, %v", m, ok, err)
+		}
+	})
+	if trips != 1 {
+		t.Errorf("%d round trips", trips)
+	}
+	if err := c.s.Run(stragglerTime); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range c.nodes {
+		if m := c.local(n, n.marks, markPK)["k"]; m.Stamp != 7 || !m.Dead {
+			t.Errorf("%s has %+v", n.name, m)
+		}
+	}
+}

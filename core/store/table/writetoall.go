@@ -1,0 +1,53 @@
+package table
+
+import (
+	"context"
+	"fmt"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/layout"
+	"granary/core/rt"
+)
+
+// WriteToAll writes rows of global tables to a write quorum of the voters, and to a write quorum of every
+// live set of *every* partition. It is for rows that a replica of any partition must know before it accepts
+// other writes. It waits for almost all nodes, so use it rarely.
+//
+// Errors: *quorum.Error for the first partition that misses its quorum. Any node may have the rows then.
+func (t *Tables) WriteToAll(ctx context.Context, subject string, rows []Row) error {
+	return t.planned(ctx, t.topology.GlobalView, func(global migration.View) ([]quorum.Failure, error) {
+		return t.writeToAll(ctx, global, subject, rows)
+	})
+}
+
+// writeToAll makes one attempt of WriteToAll with the current layout. It returns the replicas that failed.
+func (t *Tables) writeToAll(ctx context.Context, global migration.View, subject string, rows []Row) (
+	[]quorum.Failure, error) {
+	tallies := []*quorum.Tally{quorum.NewTally(global, false)}
+	names := []string{subject}
+	t.topology.EachView(func(first, last layout.Prefix, v migration.View) {
+		tallies = append(tallies, quorum.NewTally(v, false))
+		names = append(names, fmt.Sprintf("%s in partition %04x to %04x", subject, first, last))
+	})
+	req := &writeRequest{PK: GlobalPK(), Items: [][]Row{rows}, Plan: global.Plan()}
+	round := quorum.Start(t.quorum, t.topology.Nearest(global.Targets()), 0, WriteTimeout,
+		func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
+			return methodWrite.Call(ctx, t.endpoint, to, req)
+		})
+	ctx, cancel := t.env.WithTimeout(ctx, WriteTimeout)
+	defer cancel()
+	for reply := range round.Gather(ctx, 0, tallies...) {
+		for _, tally := range tallies {
+			tally.Add(reply.Node, answerOf(reply, 0))
+		}
+	}
+	round.Detach(req.size())
+	for i, tally := range tallies {
+		if tally.Verdict(false) != quorum.Acked {
+			t.quorum.Missed("write")
+			return tally.Failures(), tally.Missed(names[i], t.topology.Describe, false)
+		}
+	}
+	return nil, nil
+}
