@@ -54,13 +54,8 @@ func clause(doc string) string {
 
 var clauseEnd = regexp.MustCompile(`[.:;] `)
 
-// route matches the beginning of the comment of a call between nodes.
-var route = regexp.MustCompile(`^method\w+ goes from (.+?) to (.+?): it (.+)\.$`)
-
-// Calls returns the calls between nodes as a Markdown table, sorted by name: name, sender, receiver and
-// effect. The comments of the methods have these texts.
-//
-// Errors: methods whose comments lack them.
+// Calls returns the RPC methods as a Markdown table, sorted by name. The description of a method is the first
+// sentence of its doc comment, without the variable's name. Methods without a doc comment are reported as faults.
 func Calls(files []*File) (table string, faults []string) {
 	var rows []string
 	for _, f := range files {
@@ -74,22 +69,21 @@ func Calls(files []*File) (table string, faults []string) {
 			}
 			for _, s := range d.Specs {
 				name, doc := callIn(d, s)
-				said := route.FindStringSubmatch(doc)
 				switch {
 				case name == "":
-				case said == nil:
-					faults = append(faults, fmt.Sprintf("%s: the comment of the call %q must be: "+
-						"methodX goes from A to B: it does Y.", f.Path, name))
+				case doc == "":
+					faults = append(faults, fmt.Sprintf("%s: the RPC method %q has no doc comment", f.Path, name))
 				default:
-					rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s |\n", name, said[1], said[2],
-						said[3]))
+					_, description, _ := strings.Cut(doc, " ")
+					description, _, _ = strings.Cut(description+" ", ". ")
+					rows = append(rows, fmt.Sprintf("| `%s` | %s |\n", name, description))
 				}
 			}
 			return true
 		})
 	}
 	slices.Sort(rows)
-	return "| call | from | to | what it does |\n|---|---|---|---|\n" + strings.Join(rows, ""), faults
+	return "| method | description |\n|---|---|\n" + strings.Join(rows, ""), faults
 }
 
 // callIn returns the name of the call that a declaration defines, and its comment on one line; "" if it

@@ -32,22 +32,20 @@ func TestArchitecture(t *testing.T) {
 	golden.Check(t, path, text)
 }
 
-// TestCallsWithoutRoute finds a call whose comment lacks the sender and the receiver.
-func TestCallsWithoutRoute(t *testing.T) {
+func TestCallsReportsUndocumentedMethods(t *testing.T) {
 	const text = `package p
 
-// methodGood goes from a reader to a replica: it returns
-// a row.
+// methodGood returns a row
+// from a replica. It never blocks.
 var methodGood = rpc.NewMethod[a, b]("p.good", rpc.Meta)
 
-// methodBad is here.
 var methodBad = rpc.NewMethod[a, b]("p.bad", rpc.Meta)
 `
 	table, faults := Calls([]*File{NewFile("core/p/p.go", text)})
 	if len(faults) != 1 || !strings.Contains(faults[0], "p.bad") {
 		t.Errorf("faults %q, want one about p.bad", faults)
 	}
-	if want := "| `p.good` | a reader | a replica | returns a row |\n"; !strings.HasSuffix(table, want) {
+	if want := "| `p.good` | returns a row from a replica |\n"; !strings.HasSuffix(table, want) {
 		t.Errorf("table %q, want its end to be %q", table, want)
 	}
 }

@@ -1,5 +1,5 @@
 // Package lint has the rules of the source tree, as tests: which package may import which, what a
-// deterministic package may use, which names need documentation, which words are outdated, and how long files
+// deterministic package may use, which names need documentation, and how long files
 // may be.
 //
 //  1. The lattice. lattice.txt says which package may import which, with the reason; [Lattice] reads it and
@@ -8,8 +8,7 @@
 //     goroutines, channels, clocks, global randomness, locks, map order. The comment `//det:ok reason`
 //     excuses a harmless line, at its end or on the line above. An excuse without a reason, or without a
 //     finding, is a finding itself. Test files are not checked.
-//  3. Words. Every package and every exported name has a doc comment, [Docs]. words.txt lists outdated words
-//     with their replacements, [Vocabulary].
+//  3. Documentation. Every package and every exported name has a doc comment, [Docs].
 //  4. Sizes. Files and lines have limits, [Sizes]; long functions are listed, [LongFuncs].
 //
 // go test ./sim/tools/lint enforces all of it over the whole module. The analyzer alone also runs as a vet tool:

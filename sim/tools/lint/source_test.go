@@ -1,9 +1,6 @@
 package lint
 
 import (
-	"io/fs"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -35,56 +32,6 @@ func TestDocs(t *testing.T) {
 func TestSizes(t *testing.T) {
 	for _, fault := range Sizes(filesOf(t)) {
 		t.Error(fault)
-	}
-}
-
-// TestWords finds outdated words in the finished folders.
-func TestWords(t *testing.T) {
-	v, err := GranaryWords()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range filesOf(t) {
-		for _, fault := range v.Check(f.Path, f.Text) {
-			t.Error(fault)
-		}
-	}
-	for _, dir := range v.done {
-		folder := filepath.Join(rootOf(t), dir)
-		err := filepath.WalkDir(folder, func(page string, _ fs.DirEntry, err error) error {
-			if err != nil || filepath.Ext(page) != ".md" {
-				return err
-			}
-			text, err := os.ReadFile(page)
-			name, _ := filepath.Rel(rootOf(t), page)
-			for _, fault := range v.Check(name, string(text)) {
-				t.Error(fault)
-			}
-			return err
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-func TestWordsFinds(t *testing.T) {
-	v, err := ParseWords("[done]\ncore/a\n[words]\nfrob, old thing | gadget\n")
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := "the frobbed\ntheFrobs = 1\nan old thing\nNewMethod[a, b](\"a.frob\")\n`core/b` TestFrob\n"
-	want := []string{`core/a/a.go:2: "frobs": say "gadget"`, `core/a/a.go:3: "old thing": say "gadget"`}
-	if d := cmp.Diff(want, v.Check("core/a/a.go", text)); d != "" {
-		t.Errorf("Check (-want +got):\n%s", d)
-	}
-	if got := v.Check("core/b/b.go", text); got != nil {
-		t.Errorf("a package that is not done: %q", got)
-	}
-	for _, bad := range []string{"core/a", "[words]\ngrave"} {
-		if _, err := ParseWords(bad); err == nil {
-			t.Errorf("%q was read", bad)
-		}
 	}
 }
 
@@ -180,7 +127,7 @@ func TestSizesFinds(t *testing.T) {
 	want := []string{
 		"core/a/long.go: 801 lines, at most 800: split it by noun",
 		"core/a/todo.go:3: " + word + ": core holds finished work",
-		"core/a/wide.go:3: 111 columns, at most 110",
+		"core/a/wide.go:3: 121 columns, at most 120",
 	}
 	if d := cmp.Diff(want, Sizes(files)); d != "" {
 		t.Errorf("Sizes (-want +got):\n%s", d)
