@@ -64,8 +64,7 @@ func (r *run) mail() error {
 		}
 	}
 	if r.Faults[fault.RowRot] > 0 { // a node fails all requests while its copy of the access key is corrupted
-		scrub(r.w) // a damaged key restarts its node, which must happen before the last checks
-		if err := r.w.Sched.Run(settle); err != nil {
+		if err := scrubAndSettle(r.w, settle); err != nil {
 			return err
 		}
 	}

@@ -190,8 +190,7 @@ func (r *run) all() error {
 	if err := r.heal(); err != nil {
 		return err
 	}
-	scrub(r.w)
-	if err := r.w.Sched.Run(r.settle()); err != nil {
+	if err := scrubAndSettle(r.w, r.settle()); err != nil {
 		return err
 	}
 	if err := r.rest(); err != nil {
