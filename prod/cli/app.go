@@ -68,7 +68,7 @@ func Main(ctx context.Context, w World) (code int) {
 		}
 	}()
 	var g grammar
-	command, err := g.parser(w).Parse(w.Args)
+	command, err := g.parser(w).Parse(expandShortcuts(w.Args))
 	if err != nil {
 		fmt.Fprintf(w.Err, "granary: %v\nSee granary --help.\n", err)
 		return ExitUsage
@@ -88,10 +88,10 @@ func Main(ctx context.Context, w World) (code int) {
 // parser returns the parser of the command line, which fills g.
 func (g *grammar) parser(w World) *kong.Kong {
 	return kong.Must(g, kong.Name("granary"),
-		kong.Description("A geo-distributed S3 store. Try it: granary server --dev"),
+		kong.Description("granary is a geo-distributed, S3-compatible object store."),
 		kong.Vars{"scopes": strings.Join(admin.Scopes, ",")},
 		kong.Writers(w.Out, w.Err), kong.Exit(func(code int) { panic(exited(code)) }),
-		kong.ConfigureHelp(kong.HelpOptions{Compact: true}))
+		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.Help(printHelp))
 }
 
 // printError writes to standard error why a command failed.

@@ -12,7 +12,7 @@ import (
 func TestComplete(t *testing.T) {
 	for typed, want := range map[string]string{
 		"buc":                           "bucket",
-		"bucket c":                      "create consistency cors copy-to",
+		"bucket c":                      "create consistency cors",
 		"--data bucket lay":             "layout", // bucket is a folder here
 		"--data=x -d y --json lay":      "layout",
 		"bucket create --ow":            "--owner",

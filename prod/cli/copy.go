@@ -55,7 +55,7 @@ func (c bucketCopyToCmd) Run(a *app) error {
 	}
 	return a.print(to, func() {
 		a.copyTo(c.Name, to)
-		a.printf("\nThe copy begins within seconds. granary bucket copy-to %s shows what is not there yet.\n",
+		a.printf("\nThe copy begins within seconds. granary bucket replicate %s shows what is not there yet.\n",
 			c.Name)
 	})
 }
@@ -63,7 +63,7 @@ func (c bucketCopyToCmd) Run(a *app) error {
 // copyTo prints where a bucket is copied to, and what is not there yet.
 func (a *app) copyTo(name string, to admin.CopyTo) {
 	if to.Endpoint == "" {
-		a.printf("bucket %s is not copied; name another store: granary bucket copy-to %[1]s URL --key KEY\n",
+		a.printf("bucket %s is not copied; name another store: granary bucket replicate %[1]s URL --key KEY\n",
 			name)
 		return
 	}

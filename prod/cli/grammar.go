@@ -4,131 +4,160 @@ import (
 	"granary/prod/config"
 )
 
-// grammar is the command line, as kong reads it.
+// grammar defines the commands and flags for kong. A topic tag starts a new section of granary --help. An
+// aliases tag holds a former name, which is still accepted but never shown.
 type grammar struct {
 	globals
 
-	Server serverCmd `cmd:"" help:"Run a node, or with --dev a store to try things out."`
-	Init   initCmd   `cmd:"" help:"Create a cluster with this machine as its first node."`
-	Join   joinCmd   `cmd:"" help:"Add this machine to a cluster."`
-	Env    envCmd    `cmd:"" help:"Print the environment of S3 clients for the --dev store here."`
-	Status statusCmd `cmd:"" help:"Show the node and its cluster, with warnings."`
-	Usage  usageCmd  `cmd:"" help:"Show how full nodes, sites, buckets and keys are."`
-	Verify verifyCmd `cmd:"" help:"Read and compare the copies of objects."`
-	Import importCmd `cmd:"" help:"Copy buckets of another store, or a folder, to this one."`
-	Backup backupCmd `cmd:"" help:"Keep keys, buckets with their settings, and the layout in a file."`
+	Server  serverCmd  `cmd:"" topic:"Getting started" help:"Run a node, or a development store with --dev."`
+	Env     envCmd     `cmd:"" help:"Print the S3 client environment for the --dev store."`
+	Init    initCmd    `cmd:"" help:"Create a cluster with this machine as its first node."`
+	Join    joinCmd    `cmd:"" help:"Add this machine to an existing cluster."`
+	Console consoleCmd `cmd:"" help:"Print a one-time sign-in link for the web console."`
 
-	Console  consoleCmd  `cmd:"" help:"Print a link that signs in to the console, once."`
-	Traffic  trafficCmd  `cmd:"" help:"Count the requests to this node in the last hour."`
-	Refusals refusalsCmd `cmd:"" help:"List the latest requests that this node refused."`
+	Bucket     bucketCmd     `cmd:"" topic:"Buckets and data" help:"Manage buckets, their permissions and replication."`
+	Object     objectCmd     `cmd:"" help:"List and restore object versions."`
+	ObjectLock objectLockCmd `cmd:"" help:"Manage object lock limits and delayed admin requests."`
+	Website    websiteCmd    `cmd:"" aliases:"site" help:"Host static websites."`
+	Import     importCmd     `cmd:"" help:"Import buckets from another S3 store or a directory."`
+	K2V        k2vCmd        `cmd:"" name:"k2v" help:"Read and write items in the K2V key-value store."`
+	Mail       mailCmd       `cmd:"" help:"Manage mail users and their mailboxes."`
 
-	Bucket struct {
-		List        bucketListCmd        `cmd:"" help:"List buckets."`
-		Create      bucketCreateCmd      `cmd:"" help:"Create a bucket."`
-		Delete      bucketDeleteCmd      `cmd:"" help:"Delete an empty bucket."`
-		Info        bucketInfoCmd        `cmd:"" help:"Show a bucket and who may use it."`
-		Allow       bucketAllowCmd       `cmd:"" help:"Let a key use a bucket."`
-		Deny        bucketDenyCmd        `cmd:"" help:"Remove permissions of a key in a bucket."`
-		Public      bucketPublicCmd      `cmd:"" help:"Let everybody read a bucket, or a folder of it."`
-		Private     bucketPrivateCmd     `cmd:"" help:"Withdraw public access to a bucket or folder."`
-		Policy      bucketPolicyCmd      `cmd:"" help:"Show or set a bucket's policy."`
-		Consistency bucketConsistencyCmd `cmd:"" help:"Set the consistency of reads in a bucket."`
-		Lifecycle   bucketLifecycleCmd   `cmd:"" help:"Show by which rules objects expire."`
-		CORS        bucketCORSCmd        `cmd:"" name:"cors" help:"Show or set a bucket's CORS rules."`
-		Quota       bucketQuotaCmd       `cmd:"" help:"Limit the size of a bucket, or its number of objects."`
-		Notify      bucketNotifyCmd      `cmd:"" help:"Tell a webhook of changes in a bucket."`
-		CopyTo      bucketCopyToCmd      `cmd:"" help:"Copy a bucket to another store, and show how it goes."`
-		Source      bucketSourceCmd      `cmd:"" help:"Show or end reads from the source of an import."`
-	} `cmd:"" help:"Buckets."`
-	Key struct {
-		List   keyListCmd   `cmd:"" help:"List access keys."`
-		Create keyCreateCmd `cmd:"" help:"Create an access key and print its secret."`
-		Import keyImportCmd `cmd:"" help:"Import an access key; its secret is read from standard input."`
-		Rotate keyRotateCmd `cmd:"" help:"Replace the secret of an access key, with an overlap."`
-		Delete keyDeleteCmd `cmd:"" help:"Revoke an access key and its permissions."`
-		Info   keyInfoCmd   `cmd:"" help:"Show an access key and its buckets."`
-		Quota  keyQuotaCmd  `cmd:"" help:"Limit the size of all buckets that an access key owns."`
-	} `cmd:"" help:"Access keys."`
-	Apply  applyCmd `cmd:"" help:"Make keys, buckets and permissions what a file says."`
-	Access struct {
-		Explain accessExplainCmd `cmd:"" help:"Say whether a request would be allowed, and by which rule."`
-	} `cmd:"" help:"Permissions."`
-	Object struct {
-		History objectHistoryCmd `cmd:"" help:"List the versions of an object."`
-		Restore objectRestoreCmd `cmd:"" help:"Bring objects back to what they were at a time."`
-	} `cmd:"" help:"Versions of objects."`
-	ObjectLock objectLockCmd `cmd:"" help:"Limits and safeguards of object lock."`
+	Key    keyCmd    `cmd:"" topic:"Access control" help:"Manage S3 access keys."`
+	Token  tokenCmd  `cmd:"" help:"Manage admin API tokens."`
+	Access accessCmd `cmd:"" help:"Explain why a request is allowed or denied."`
+	Apply  applyCmd  `cmd:"" help:"Apply keys, buckets and permissions from a TOML file."`
 
-	K2V  k2vCmd  `cmd:"" name:"k2v" help:"Items of concurrent values under two keys."`
-	Mail mailCmd `cmd:"" help:"Mail, and its users."`
-	Site struct {
-		Publish sitePublishCmd `cmd:"" help:"Publish a folder as a web site; upload changed files."`
-	} `cmd:"" help:"Web sites."`
-	Layout struct {
-		Show    layoutShowCmd    `cmd:"" help:"Show the roles of the nodes, and staged changes."`
-		Assign  layoutAssignCmd  `cmd:"" help:"Stage the role of a node."`
-		Remove  layoutRemoveCmd  `cmd:"" help:"Stage the removal of a node's role."`
-		Params  layoutParamsCmd  `cmd:"" help:"Stage parameters: replicas, zones, partitions, tolerance."`
-		Plan    layoutPlanCmd    `cmd:"" help:"Show what the staged changes would do."`
-		Apply   layoutApplyCmd   `cmd:"" help:"Apply the staged changes as a new layout version."`
-		Revert  layoutRevertCmd  `cmd:"" help:"Discard the staged changes, or stage an earlier version."`
-		History layoutHistoryCmd `cmd:"" help:"List the versions of the layout and what each changed."`
-		Explain layoutExplainCmd `cmd:"" help:"Explain what limits the layout, or a node's share of it."`
-		// Without a server if --roles is given.
-		Simulate  layoutSimulateCmd  `cmd:"" help:"Compute a layout, for this cluster or for one in a file."`
-		Buy       layoutBuyCmd       `cmd:"" help:"Find the cheapest capacity that reaches a target."`
-		Rebalance layoutRebalanceCmd `cmd:"" help:"Spread the data more evenly, within a budget."`
-	} `cmd:"" help:"Which nodes store what."`
-	Node struct {
-		List       nodeListCmd       `cmd:"" help:"List the members of the cluster."`
-		Invite     inviteCmd         `cmd:"" help:"Issue a token with which one more machine can join."`
-		Remove     nodeRemoveCmd     `cmd:"" help:"Remove a member for good."`
-		StopCheck  nodeStopCheckCmd  `cmd:"" help:"Say whether a node, or a zone, may stop now."`
-		Restart    nodeRestartCmd    `cmd:"" help:"Restart this node, or all in turn, when that is safe."`
-		AcceptLoss nodeAcceptLossCmd `cmd:"" help:"Declare the data of a node lost for good."`
-	} `cmd:"" help:"Members of the cluster."`
-	Upgrade struct {
-		Finish upgradeFinishCmd `cmd:"" help:"Turn on new features once all nodes are upgraded, for good."`
-	} `cmd:"" help:"Upgrades of granary."`
-	Block struct {
-		Lost     blockLostCmd     `cmd:"" help:"List blocks that no reachable node has, and their objects."`
-		MarkLost blockMarkLostCmd `cmd:"" help:"Mark blocks as lost that no node has any more."`
-	} `cmd:"" help:"Lost blocks."`
-	Scrub struct {
-		Start  scrubStartCmd  `cmd:"" help:"Read every block and row of this node now; repair damage."`
-		Status scrubStatusCmd `cmd:"" help:"Show what the scrub has found, by disk."`
-	} `cmd:"" help:"Verification of the node's data."`
-	Job struct {
-		List   jobListCmd   `cmd:"" help:"Show the background jobs of the node: progress and speed."`
-		Pause  jobPauseCmd  `cmd:"" help:"Pause a job until it is resumed or the node starts again."`
-		Resume jobResumeCmd `cmd:"" help:"Resume a paused job."`
-		Speed  jobSpeedCmd  `cmd:"" help:"Limit the bytes per second that a job moves."`
-	} `cmd:"" help:"Background jobs of the node."`
-	Reclaim reclaimCmd `cmd:"" help:"Free the space of replaced and deleted data."`
-	Check   checkCmd   `cmd:"" help:"Look for damage in the data folder of a stopped node."`
-	Restore restoreCmd `cmd:"" help:"Restore the metadata of a stopped node from a snapshot."`
-	Token   struct {
-		List   tokenListCmd   `cmd:"" help:"List the tokens."`
-		Create tokenCreateCmd `cmd:"" help:"Create a token and print it."`
-		Delete tokenDeleteCmd `cmd:"" help:"Revoke a token."`
-	} `cmd:"" help:"Tokens for the admin API over TCP."`
-	Config struct {
-		Check   configCheckCmd   `cmd:"" help:"Check the configuration and report every fault."`
-		Show    configShowCmd    `cmd:"" help:"Show every value and where it comes from."`
-		Example configExampleCmd `cmd:"" help:"Print a configuration file with every key explained."`
-		// Its output is a line of encryption.key_file.
-		Key configKeyCmd `cmd:"" help:"Generate a key for encryption at rest."`
-	} `cmd:"" help:"The configuration."`
-	Version  versionCmd  `cmd:"" help:"Print the version."`
-	Complete completeCmd `cmd:"" hidden:"" help:"List the words that may come next."`
+	Node    nodeCmd    `cmd:"" topic:"Cluster" help:"Invite, list, restart and remove nodes."`
+	Layout  layoutCmd  `cmd:"" help:"Plan and change the placement of data on nodes."`
+	Upgrade upgradeCmd `cmd:"" help:"Finish a rolling upgrade."`
+	Config  configCmd  `cmd:"" help:"Check and show the configuration."`
+
+	Status         statusCmd   `cmd:"" topic:"Monitoring" help:"Show the health of this node and its cluster."`
+	Usage          usageCmd    `cmd:"" help:"Show space usage by zone, node, bucket and key."`
+	Traffic        trafficCmd  `cmd:"" help:"Show this node's requests per minute for the last hour."`
+	DeniedRequests refusalsCmd `cmd:"" aliases:"refusals" help:"List the latest requests that this node denied."`
+	Job            jobCmd      `cmd:"" help:"List, pause and throttle background jobs."`
+
+	Verify  verifyCmd  `cmd:"" topic:"Integrity and recovery" help:"Read objects and compare their replicas."`
+	Scrub   scrubCmd   `cmd:"" help:"Find and repair corrupt data on this node."`
+	Check   checkCmd   `cmd:"" help:"Check a stopped node's data directory for corruption."`
+	Block   blockCmd   `cmd:"" help:"List lost blocks and mark them as lost."`
+	Reclaim reclaimCmd `cmd:"" help:"Free the space of overwritten and deleted data early."`
+	Backup  backupCmd  `cmd:"" help:"Back up keys, bucket settings and the layout to a file."`
+	Restore restoreCmd `cmd:"" help:"Restore a stopped node's metadata from a snapshot."`
+
+	Help     helpCmd     `cmd:"" topic:"Other" help:"Show help for a command."`
+	Version  versionCmd  `cmd:"" help:"Print the version (also: granary --version)."`
+	Complete completeCmd `cmd:"" hidden:"" help:"List shell completions."`
+}
+
+type bucketCmd struct {
+	List        bucketListCmd        `cmd:"" help:"List buckets."`
+	Create      bucketCreateCmd      `cmd:"" help:"Create a bucket."`
+	Delete      bucketDeleteCmd      `cmd:"" help:"Delete an empty bucket."`
+	Info        bucketInfoCmd        `cmd:"" help:"Show a bucket's settings, usage and permissions."`
+	Allow       bucketAllowCmd       `cmd:"" help:"Grant an access key permissions on a bucket."`
+	Deny        bucketDenyCmd        `cmd:"" help:"Revoke an access key's permissions on a bucket."`
+	Public      bucketPublicCmd      `cmd:"" help:"Allow anonymous reads of a bucket or prefix."`
+	Private     bucketPrivateCmd     `cmd:"" help:"Revoke public access to a bucket or prefix."`
+	Policy      bucketPolicyCmd      `cmd:"" help:"Show or set the bucket policy."`
+	Consistency bucketConsistencyCmd `cmd:"" help:"Set a bucket's read consistency level."`
+	Lifecycle   bucketLifecycleCmd   `cmd:"" help:"Show a bucket's lifecycle rules."`
+	CORS        bucketCORSCmd        `cmd:"" name:"cors" help:"Show or set a bucket's CORS rules."`
+	Quota       bucketQuotaCmd       `cmd:"" help:"Show or set a bucket's size and object quota."`
+	Notify      bucketNotifyCmd      `cmd:"" help:"Show or configure event notifications."`
+	Replicate   bucketCopyToCmd      `cmd:"" aliases:"copy-to" help:"Show or set up replication to another S3 store."`
+	ReadThrough bucketSourceCmd      `cmd:"" aliases:"source" help:"Show or disable read-through to an import source."`
+}
+
+type objectCmd struct {
+	History objectHistoryCmd `cmd:"" help:"List the versions of an object."`
+	Restore objectRestoreCmd `cmd:"" help:"Restore objects to their state at a point in time."`
+}
+
+type websiteCmd struct {
+	Publish sitePublishCmd `cmd:"" help:"Upload a directory and serve it as a static website."`
+}
+
+type keyCmd struct {
+	List   keyListCmd   `cmd:"" help:"List access keys."`
+	Create keyCreateCmd `cmd:"" help:"Create an access key and print its secret."`
+	Import keyImportCmd `cmd:"" help:"Import an access key, reading its secret from standard input."`
+	Rotate keyRotateCmd `cmd:"" help:"Replace an access key's secret, with an overlap period."`
+	Delete keyDeleteCmd `cmd:"" help:"Revoke an access key and its permissions."`
+	Info   keyInfoCmd   `cmd:"" help:"Show an access key and its buckets."`
+	Quota  keyQuotaCmd  `cmd:"" help:"Limit the total size of the buckets that an access key owns."`
+}
+
+type tokenCmd struct {
+	List   tokenListCmd   `cmd:"" help:"List admin API tokens."`
+	Create tokenCreateCmd `cmd:"" help:"Create an admin API token and print it."`
+	Delete tokenDeleteCmd `cmd:"" help:"Revoke an admin API token."`
+}
+
+type accessCmd struct {
+	Explain accessExplainCmd `cmd:"" help:"Show whether a request would be allowed, and by which rule."`
+}
+
+type nodeCmd struct {
+	List       nodeListCmd       `cmd:"" help:"List the nodes of the cluster."`
+	Invite     inviteCmd         `cmd:"" help:"Issue a one-time join token for a new node."`
+	Remove     nodeRemoveCmd     `cmd:"" help:"Permanently remove a node from the cluster."`
+	StopCheck  nodeStopCheckCmd  `cmd:"" help:"Check whether a node or zone can be stopped safely."`
+	Restart    nodeRestartCmd    `cmd:"" help:"Safely restart this node, or all nodes in turn."`
+	AcceptLoss nodeAcceptLossCmd `cmd:"" help:"Declare a node's data permanently lost."`
+}
+
+type layoutCmd struct {
+	Show      layoutShowCmd      `cmd:"" help:"Show node roles and staged changes."`
+	Assign    layoutAssignCmd    `cmd:"" help:"Stage a node's role: zone, capacity and tags."`
+	Remove    layoutRemoveCmd    `cmd:"" help:"Stage the removal of a node's role."`
+	Params    layoutParamsCmd    `cmd:"" help:"Stage replicas, zones, partitions or tolerance."`
+	Plan      layoutPlanCmd      `cmd:"" help:"Preview the effect of the staged changes."`
+	Apply     layoutApplyCmd     `cmd:"" help:"Apply the staged changes as a new layout version."`
+	Revert    layoutRevertCmd    `cmd:"" help:"Discard staged changes, or stage an earlier version."`
+	History   layoutHistoryCmd   `cmd:"" help:"List layout versions and their changes."`
+	Explain   layoutExplainCmd   `cmd:"" help:"Explain the limit on usable capacity or a node's share."`
+	Simulate  layoutSimulateCmd  `cmd:"" help:"Compute a hypothetical layout without applying it."`
+	Buy       layoutBuyCmd       `cmd:"" help:"Find the cheapest way to reach a usable capacity."`
+	Rebalance layoutRebalanceCmd `cmd:"" help:"Spread data more evenly, within a transfer budget."`
+}
+
+type upgradeCmd struct {
+	Finish upgradeFinishCmd `cmd:"" help:"Enable new features once all nodes are upgraded (irreversible)."`
+}
+
+type configCmd struct {
+	Check   configCheckCmd   `cmd:"" help:"Validate the configuration and report all errors."`
+	Show    configShowCmd    `cmd:"" help:"Show every setting with its value and origin."`
+	Example configExampleCmd `cmd:"" help:"Print an annotated example configuration file."`
+	Key     configKeyCmd     `cmd:"" help:"Generate a key for encryption at rest (encryption.key_file)."`
+}
+
+type jobCmd struct {
+	List   jobListCmd   `cmd:"" help:"List this node's background jobs and their progress."`
+	Pause  jobPauseCmd  `cmd:"" help:"Pause a job until it is resumed or the node restarts."`
+	Resume jobResumeCmd `cmd:"" help:"Resume a paused job."`
+	Speed  jobSpeedCmd  `cmd:"" help:"Limit a job's throughput in bytes per second."`
+}
+
+type scrubCmd struct {
+	Start  scrubStartCmd  `cmd:"" help:"Check every block and row on this node and repair corruption."`
+	Status scrubStatusCmd `cmd:"" help:"Show scrub results for each disk."`
+}
+
+type blockCmd struct {
+	Lost     blockLostCmd     `cmd:"" help:"List blocks with no reachable replica, and their objects."`
+	MarkLost blockMarkLostCmd `cmd:"" help:"Mark blocks that no node holds as lost."`
 }
 
 // globals are the flags of every command.
 type globals struct {
-	Data   string `short:"d" placeholder:"DIR" help:"Data folder (./granary-data)."`
-	Config string `short:"c" name:"config" placeholder:"FILE" help:"Configuration (DIR/granary.toml)."`
-	JSON   bool   `name:"json" help:"Print JSON."`
-	Admin  string `placeholder:"URL" help:"Admin API over TCP; its token is in GRANARY_ADMIN_TOKEN."`
+	Data   string `short:"d" placeholder:"DIR" help:"Data directory (default: ./granary-data)."`
+	Config string `short:"c" name:"config" placeholder:"FILE" help:"Configuration file (default: DIR/granary.toml)."`
+	JSON   bool   `name:"json" help:"Print output as JSON."`
+	Admin  string `placeholder:"URL" help:"Admin API URL; set the token in GRANARY_ADMIN_TOKEN."`
 }
 
 // settings are the flags that set keys of the configuration.

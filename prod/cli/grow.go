@@ -10,9 +10,9 @@ import (
 
 // fromDev makes a --dev store the first node of a cluster.
 func (c initCmd) fromDev(a *app, loaded *config.Loaded) error {
-	if c.Replicas != 1 && c.Replicas != 3 || c.MinZones != 0 || c.Sites != 0 || c.Gateway || c.From != "" {
+	if c.Replicas != 1 && c.Replicas != 3 || c.MinZones != 0 || c.Zones != 0 || c.Gateway || c.From != "" {
 		return usageError{errors.New("the data folder holds a --dev store, which keeps its data and grows " +
-			"to three replicas: leave out --replicas, --sites, --min-zones, --gateway and --from, or " +
+			"to three replicas: leave out --replicas, --zones, --min-zones, --gateway and --from, or " +
 			"choose another folder with --data")}
 	}
 	a.fromDev = true

@@ -11,6 +11,7 @@ import (
 // Manual returns the page granary(1) for man, with every command and flag of the grammar.
 func Manual() string {
 	root := new(grammar).parser(World{Out: io.Discard, Err: io.Discard}).Model.Node
+	hideAliases(root)
 	var b strings.Builder
 	b.WriteString(`.TH GRANARY 1
 .SH NAME

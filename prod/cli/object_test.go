@@ -45,7 +45,7 @@ func TestRestoreObjects(t *testing.T) {
 		}
 	}
 	fill(t, dir, map[string]string{"pages/index.html": "one"})
-	granary(0, "1 uploaded", "site", "publish", "pages", "blog")
+	granary(0, "1 uploaded", "website", "publish", "pages", "blog")
 	granary(1, "keeps no versions", "object", "restore", "blog", "index.html", "--at", "1h")
 	b, ctx := clientOf(t, dir, "blog"), t.Context()
 	if err := b.KeepVersions(ctx); err != nil {

@@ -42,7 +42,7 @@ func (c importCmd) endReadThrough(a *app, moves []importer.Move, receipts []impo
 	for n, r := range receipts {
 		if r.Different > r.Newer {
 			fmt.Fprintf(a.Err, "%s: read-through stays on: import again with only the bucket %s:%[1]s, "+
-				"or granary bucket source %[1]s --off\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
+				"or granary bucket read-through %[1]s --off\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
 			continue
 		}
 		if err := a.ask("DELETE", readThroughPath(r.Bucket), nil, nil); err != nil {

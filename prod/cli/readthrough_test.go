@@ -31,7 +31,7 @@ func TestImportReadThrough(t *testing.T) {
 	p.await("read-through is on")
 	<-reached
 	sees("old")
-	if _, text := run(t, here, "bucket", "source", "demo", "--json").exit(); !strings.Contains(text,
+	if _, text := run(t, here, "bucket", "read-through", "demo", "--json").exit(); !strings.Contains(text,
 		proxy) || strings.Contains(text, from.Secret) {
 		t.Errorf("want the source without its secret: %s", text)
 	}

@@ -123,7 +123,7 @@ func (a *app) bucket(b admin.Bucket) {
 		a.printf("import   missing objects are read from %s/%s\n", s.Endpoint, s.Bucket)
 	}
 	if b.CopyTo != nil {
-		a.printf("copied   to %s/%s, see granary bucket copy-to %s\n", b.CopyTo.Endpoint, b.CopyTo.Bucket,
+		a.printf("copied   to %s/%s, see granary bucket replicate %s\n", b.CopyTo.Endpoint, b.CopyTo.Bucket,
 			b.Name)
 	}
 	a.printf("\n")

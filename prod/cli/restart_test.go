@@ -29,7 +29,7 @@ func TestRollingRestart(t *testing.T) {
 		}
 		return found
 	}
-	first := start("a", "init", "--sites", "3")
+	first := start("a", "init", "--zones", "3")
 	tokens := first.await(`(?s)(granary-join-\S+).*(granary-join-\S+)`)
 	all := []*process{first, start("b", "join", tokens[1]), start("c", "join", tokens[2])}
 	for _, name := range []string{"a", "b", "c"} {

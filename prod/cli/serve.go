@@ -179,7 +179,7 @@ func demoMail(d *daemon.Daemon) string {
 
 type initCmd struct {
 	Replicas int  `default:"3" help:"Copies of each object, on different nodes (${default})."`
-	Sites    int  `xor:"zones,from" placeholder:"N" help:"Number of sites that the machines will be in."`
+	Zones    int  `xor:"zones,from" aliases:"sites" placeholder:"N" help:"Number of zones that the nodes will span."`
 	MinZones int  `xor:"zones" placeholder:"N" help:"Fewest zones of the copies (as many as exist)."`
 	Gateway  bool `help:"This node stores nothing."`
 	// From may also go on with a cluster that was founded with it.

@@ -33,7 +33,7 @@ func TestPublish(t *testing.T) {
 	server.await(`eval "\$\(granary env\)"`)
 	publish := func(want string, args ...string) {
 		t.Helper()
-		code, text := run(t, dir, append([]string{"site", "publish", "pages", "blog"}, args...)...).exit()
+		code, text := run(t, dir, append([]string{"website", "publish", "pages", "blog"}, args...)...).exit()
 		want += "\nhttp://blog.web.localhost:" + port + "/\n"
 		if code != 0 || text != want {
 			t.Fatalf("publish %q: exit %d: %s; want %s", args, code, text, want)
@@ -80,14 +80,14 @@ func TestPublish(t *testing.T) {
 	fill(t, dir, map[string]string{"pages/index.html": "<h1>new"})
 	publish("1 uploaded, 3 unchanged, 0 deleted")
 	publish("0 uploaded, 4 unchanged, 1 deleted", "--delete")
-	code, text := run(t, dir, "site", "publish", "nowhere", "blog").exit()
+	code, text := run(t, dir, "website", "publish", "nowhere", "blog").exit()
 	if code != 1 || !regexp.MustCompile("nowhere").MatchString(text) {
 		t.Errorf("no folder: exit %d: %s", code, text)
 	}
 	if err := os.Symlink(dir, filepath.Join(dir, "pages/link")); err != nil {
 		t.Fatal(err)
 	}
-	code, text = run(t, dir, "site", "publish", "pages", "blog").exit()
+	code, text = run(t, dir, "website", "publish", "pages", "blog").exit()
 	if code != 1 || !strings.Contains(text, "pages/link is a link to a folder") {
 		t.Errorf("a link to a folder: exit %d: %s", code, text)
 	}

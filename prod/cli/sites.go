@@ -10,7 +10,7 @@ import (
 // minZones returns the number of zones that a new cluster waits for. If no flag says how many sites there
 // will be, and a person is there, it asks.
 func (c initCmd) minZones(a *app, person bool) (int, error) {
-	sites := c.Sites
+	sites := c.Zones
 	if sites == 0 && c.MinZones == 0 && c.From == "" && c.Replicas > 1 && person {
 		fmt.Fprintf(a.Err, "In how many sites will the machines be? [%d] ", c.Replicas)
 		line, err := bufio.NewReader(a.In).ReadString('\n')
@@ -23,7 +23,7 @@ func (c initCmd) minZones(a *app, person bool) (int, error) {
 	}
 	switch {
 	case sites < 0:
-		return 0, usageError{fmt.Errorf("--sites %d: want 1 or more", sites)}
+		return 0, usageError{fmt.Errorf("--zones %d: want 1 or more", sites)}
 	case sites >= c.Replicas:
 		return c.Replicas, nil
 	case sites == 1 || sites == 2:

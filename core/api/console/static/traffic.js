@@ -36,7 +36,7 @@ export default async function () {
     ),
     section(
       "Latest refusals",
-      command`granary refusals`,
+      command`granary denied-requests`,
       !refusals
         ? needs("keys", "This list")
         : refusals instanceof Error
