@@ -16,7 +16,7 @@ import (
 // editPolicy changes a bucket's policy and shows the bucket.
 func (a *app) editPolicy(name, prefix string, edit func(*policy.Policy) (*policy.Policy, error)) error {
 	if strings.ContainsAny(prefix, "*?$") {
-		return usageError{fmt.Errorf("--prefix %q: leave out *, ? and $, which are wildcards and "+
+		return usageError{fmt.Errorf("--prefix %q must not contain *, ? or $, which are wildcards and "+
 			"variables in policies", prefix)}
 	}
 	var b admin.Bucket
@@ -45,7 +45,7 @@ func (g grantFlags) folder(a *app, what string) error {
 		uses = append(uses, policy.Writes)
 	}
 	if g.Owner || len(uses) == 0 {
-		return usageError{errors.New("--prefix goes with --read and --write")}
+		return usageError{errors.New("--prefix requires --read or --write, and cannot be combined with --owner")}
 	}
 	var key admin.Key // a policy has ids, not names
 	if err := a.ask("GET", keyPath(g.Key), nil, &key); err != nil {
@@ -66,9 +66,9 @@ func (g grantFlags) folder(a *app, what string) error {
 }
 
 type bucketPublicCmd struct {
-	Name   string `arg:"" help:"The bucket."`
-	Prefix string `placeholder:"FOLDER/" help:"Only objects whose keys begin with this."`
-	List   bool   `help:"Let everybody list them, too."`
+	Name   string `arg:"" help:"Bucket name."`
+	Prefix string `placeholder:"PREFIX" help:"Limit public access to this key prefix."`
+	List   bool   `help:"Also allow anonymous listing."`
 }
 
 // Run makes a bucket, or a folder of it, public.
@@ -83,8 +83,8 @@ func (c bucketPublicCmd) Run(a *app) error {
 }
 
 type bucketPrivateCmd struct {
-	Name   string `arg:"" help:"The bucket."`
-	Prefix string `placeholder:"FOLDER/" help:"Withdraw only what bucket public allowed for this prefix."`
+	Name   string `arg:"" help:"Bucket name."`
+	Prefix string `placeholder:"PREFIX" help:"Revoke only the access granted for this prefix."`
 }
 
 // Run removes public access from a bucket's policy.
@@ -99,8 +99,8 @@ func (c bucketPrivateCmd) Run(a *app) error {
 }
 
 type bucketPolicyCmd struct {
-	Name   string `arg:"" help:"The bucket."`
-	Set    string `xor:"change" placeholder:"FILE" help:"Set the policy from a file of put-bucket-policy."`
+	Name   string `arg:"" help:"Bucket name."`
+	Set    string `xor:"change" placeholder:"FILE" help:"Set the policy from a JSON file."`
 	Delete bool   `xor:"change" help:"Delete the policy."`
 }
 
@@ -123,7 +123,7 @@ func (c bucketPolicyCmd) Run(a *app) error {
 	return a.print(b.Policy, func() {
 		var text bytes.Buffer
 		if len(b.Policy) == 0 || json.Indent(&text, b.Policy, "", "  ") != nil {
-			text.WriteString("no policy: only grants count; see granary bucket info")
+			text.WriteString("no bucket policy: only key permissions apply; see granary bucket info")
 		}
 		a.printf("%s\n", text.String())
 	})
@@ -150,12 +150,12 @@ func readPolicy(bucket, file string) (json.RawMessage, error) {
 }
 
 type accessExplainCmd struct {
-	Key    string `arg:"" help:"The access key's id or name; - for requests without a signature."`
-	Action string `arg:"" help:"What it wants to do, as policies name it: s3:GetObject, s3:ListBucket."`
-	Where  string `arg:"" name:"bucket/key" help:"The bucket, or an object in it."`
-	From   string `placeholder:"ADDRESS" help:"Where the request comes from."`
-	TLS    bool   `name:"tls" help:"The request comes over TLS."`
-	Prefix string `placeholder:"FOLDER/" help:"The prefix that a listing asks for."`
+	Key    string `arg:"" help:"Access key ID or name, or - for an anonymous request."`
+	Action string `arg:"" help:"Policy action, such as s3:GetObject or s3:ListBucket."`
+	Where  string `arg:"" name:"bucket/key" help:"Bucket or object to access."`
+	From   string `placeholder:"ADDRESS" help:"Source IP address of the request."`
+	TLS    bool   `name:"tls" help:"Assume that the request uses TLS."`
+	Prefix string `placeholder:"PREFIX" help:"Prefix of a list request."`
 }
 
 // Run says whether a request is allowed.
@@ -171,10 +171,10 @@ func (c accessExplainCmd) Run(a *app) error {
 	}
 	return a.print(d, func() {
 		if d.Allowed {
-			a.printf("yes, by %s\n", escapeLine(d.Rule))
+			a.printf("allowed by %s\n", escapeLine(d.Rule))
 			return
 		}
-		a.printf("no: %s\n", escapeLine(d.Rule))
+		a.printf("denied: %s\n", escapeLine(d.Rule))
 		if d.Warning != "" {
 			a.printf("warning: %s\n", escapeLine(d.Warning))
 		}

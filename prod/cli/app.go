@@ -169,7 +169,7 @@ func (a *app) load(s settings) (*config.Loaded, error) {
 		return nil, usageError{err}
 	}
 	for _, f := range loaded.Ignored {
-		fmt.Fprintf(a.Err, "warning: %v; it is ignored\n", f)
+		fmt.Fprintf(a.Err, "warning: %v (ignored)\n", f)
 	}
 	return loaded, nil
 }
@@ -178,7 +178,7 @@ func parseSets(sets []string) (list []config.Setting, err error) {
 	for _, s := range sets {
 		key, value, ok := strings.Cut(s, "=")
 		if !ok {
-			return nil, fmt.Errorf("--set %s: want section.key=value", key)
+			return nil, fmt.Errorf("--set %s: expected section.key=value", key)
 		}
 		list = append(list, config.Setting{Key: key, Value: value})
 	}

@@ -18,8 +18,8 @@ import (
 )
 
 type applyCmd struct {
-	File string `short:"f" required:"" placeholder:"FILE" help:"Keys, buckets and who may use them, in TOML."`
-	Yes  bool   `help:"Make the changes that are shown."`
+	File string `short:"f" required:"" placeholder:"FILE" help:"TOML file of keys, buckets and permissions."`
+	Yes  bool   `help:"Apply the changes instead of only listing them."`
 }
 
 // declaration says which keys and buckets exist, and which keys may use the buckets. Nothing else is changed
@@ -74,7 +74,7 @@ func readDeclaration(path string) (d declaration, err error) {
 	var unknown *toml.StrictMissingError
 	if errors.As(err, &unknown) {
 		line, _ := unknown.Errors[0].Position()
-		err = fmt.Errorf("line %d: no such key %s", line, strings.Join(unknown.Errors[0].Key(), "."))
+		err = fmt.Errorf("line %d: unknown setting %s", line, strings.Join(unknown.Errors[0].Key(), "."))
 	}
 	return d, err
 }
@@ -128,15 +128,15 @@ func (p *applyPlan) keys(d declaration, have []admin.Key) {
 				err := p.a.ask("POST", "/v1/keys", in, &k)
 				p.ids[name] = k.ID
 				return err
-			}, "create the key %s", name)
+			}, "create key %s", name)
 			continue
 		}
 		for _, k := range have {
 			if k.ID == id && k.CreateBuckets != want.CreateBuckets {
-				p.fault("keys.%s: create_buckets is %v, and cannot be changed", name, k.CreateBuckets)
+				p.fault("keys.%s: create_buckets is %v and cannot be changed", name, k.CreateBuckets)
 			}
 			if k.ID == id && k.EnableObjectLock != want.EnableObjectLock {
-				p.fault("keys.%s: enable_object_lock is %v, and cannot be changed", name, k.EnableObjectLock)
+				p.fault("keys.%s: enable_object_lock is %v and cannot be changed", name, k.EnableObjectLock)
 			}
 		}
 	}
@@ -151,9 +151,9 @@ func (p *applyPlan) buckets(d declaration, have []admin.Bucket) {
 			id, ok := p.ids[key]
 			switch {
 			case !ok:
-				p.fault("buckets.%s: there is no key %q: declare it as [keys.%s]", name, key, key)
+				p.fault("buckets.%s: unknown key %q: declare it as [keys.%s]", name, key, key)
 			case id == ambiguous:
-				p.fault("buckets.%s: several keys are named %q: write the id", name, key)
+				p.fault("buckets.%s: several keys are named %q: use the key ID", name, key)
 			}
 			g := want[id]
 			want[id] = admin.Grant{Read: g.Read || more.Read, Write: g.Write || more.Write,
@@ -177,7 +177,7 @@ func (p *applyPlan) buckets(d declaration, have []admin.Bucket) {
 			now[p.ids[b.Owner]] = want[p.ids[b.Owner]]
 			p.step(func() error {
 				return p.a.ask("POST", "/v1/buckets", admin.NewBucket{Name: name, Owner: p.ids[b.Owner]}, nil)
-			}, "create the bucket %s, owned by %s", name, b.Owner)
+			}, "create bucket %s, owned by %s", name, b.Owner)
 		}
 		p.grants(name, now, want)
 		if b.Site != nil {
@@ -194,7 +194,7 @@ func (p *applyPlan) site(b admin.Bucket, want admin.Site) {
 	}
 	if b.Site == nil || *b.Site != want {
 		p.step(func() error { return p.a.ask("PUT", bucketPath(b.Name)+"/site", want, nil) },
-			"serve %s as a web site: index %s, error page %s", b.Name, want.Index, cmp.Or(want.Error, "none"))
+			"host %s as a static website: index %s, error page %s", b.Name, want.Index, cmp.Or(want.Error, "none"))
 	}
 	if b.Public {
 		return
@@ -207,16 +207,16 @@ func (p *applyPlan) site(b admin.Bucket, want admin.Site) {
 		}
 		in := admin.Policy{Policy: []byte(open.Document())}
 		return p.a.ask("PUT", bucketPath(b.Name)+"/policy", in, nil)
-	}, "let everybody read %s", b.Name)
+	}, "allow anonymous reads of %s", b.Name)
 }
 
 // grants plans the changes between the grants in a bucket, by the ids of their keys.
 func (p *applyPlan) grants(bucket string, now, want map[string]admin.Grant) {
 	for _, id := range slices.Sorted(maps.Keys(want)) {
-		p.grant(bucket, "allow", "let %s use %s: %s", id, without(want[id], now[id]))
+		p.grant(bucket, "allow", "grant key %s on %s: %s", id, without(want[id], now[id]))
 	}
 	for _, id := range slices.Sorted(maps.Keys(now)) {
-		p.grant(bucket, "deny", "no longer let %s use %s: %s", id, without(now[id], want[id]))
+		p.grant(bucket, "deny", "revoke from key %s on %s: %s", id, without(now[id], want[id]))
 	}
 }
 
@@ -243,7 +243,7 @@ func (p *applyPlan) run(c applyCmd) error {
 	for _, s := range p.steps {
 		if c.Yes {
 			if err := s.do(); err != nil {
-				return fmt.Errorf("%s: %w\n%d of %d changes were made; run the command again for the others",
+				return fmt.Errorf("%s: %w\n%d of %d changes were applied; run the command again to apply the rest",
 					s.what, err, len(list), len(p.steps))
 			}
 		}
@@ -255,11 +255,11 @@ func (p *applyPlan) run(c applyCmd) error {
 		}
 		switch {
 		case len(list) == 0:
-			p.a.printf("Nothing to change: all is as %s says.\n", c.File)
+			p.a.printf("No changes: the cluster already matches %s.\n", c.File)
 		case c.Yes:
-			p.a.printf("\nDone. The secret of a key: granary key info KEY --show-secret\n")
+			p.a.printf("\nChanges applied. To show a key's secret: granary key info KEY --show-secret\n")
 		default:
-			p.a.printf("\nNothing was changed yet. To do it, add --yes.\n")
+			p.a.printf("\nNo changes were made. Add --yes to apply them.\n")
 		}
 	})
 }

@@ -15,12 +15,12 @@ func TestApply(t *testing.T) {
 	dir := t.TempDir()
 	run(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0").await(`eval "\$\(granary env\)"`)
 	for _, c := range []struct{ args, want string }{
-		{"apply -f " + file, "create the bucket photos, owned by anna\n"},
-		{"apply -f " + file, "create the bucket photos, owned by anna\n"}, // nothing was changed
-		{"apply --yes -f " + file, "Done."},
-		{"apply -f " + file, "Nothing to change"},
-		{"bucket deny photos --key backup --read", "MAY"},
-		{"apply -f " + file, "let backup use photos: read\n\n"},
+		{"apply -f " + file, "create bucket photos, owned by anna\n"},
+		{"apply -f " + file, "create bucket photos, owned by anna\n"}, // nothing was changed
+		{"apply --yes -f " + file, "Changes applied."},
+		{"apply -f " + file, "No changes: "},
+		{"bucket deny photos --key backup --read", "PERMISSIONS"},
+		{"apply -f " + file, "grant key backup on photos: read\n\n"},
 	} {
 		code, text := run(t, dir, strings.Fields(c.args)...).exit()
 		if code != 0 || !strings.Contains(text, c.want) {
@@ -35,8 +35,8 @@ func TestApplySite(t *testing.T) {
 	b, _ := devStoreIn(t, dir, "blog")
 	fill(t, dir, map[string]string{"f": "[buckets.blog]\nowner = 'dev'\nsite = { error = '404.html' }\n"})
 	for _, c := range []struct{ args, want string }{
-		{"apply --yes -f f", "error page 404.html\nlet everybody read blog\n"},
-		{"apply -f f", "Nothing to change"},
+		{"apply --yes -f f", "error page 404.html\nallow anonymous reads of blog\n"},
+		{"apply -f f", "No changes: "},
 		{"bucket info blog --json", `"public": true`},
 	} {
 		code, text := run(t, dir, strings.Fields(c.args)...).exit()

@@ -15,7 +15,7 @@ import (
 )
 
 type backupCmd struct {
-	File string `arg:"" help:"The file, which is created or replaced."`
+	File string `arg:"" help:"Backup file to create or overwrite."`
 }
 
 // Run writes a backup of all but the objects.
@@ -40,8 +40,9 @@ func (c backupCmd) Run(a *app) error {
 	}
 	kept := countSaved(b.Saved)
 	return a.print(kept, func() {
-		a.printf("%s has %v, with secrets and settings, and no objects.\nKeep it away from the cluster, and "+
-			"the passphrase elsewhere. granary init --from %s begins again with it.\n", c.File, kept,
+		a.printf("%s contains %v, including secrets and settings but no objects.\n"+
+			"Store it outside the cluster, separately from the passphrase. To restore: granary init --from %s\n",
+			c.File, kept,
 			shellWord(c.File))
 	})
 }
@@ -89,7 +90,7 @@ func (a *app) readNew(what string) (string, error) {
 		return word, err
 	}
 	if again, err := a.readLine(what + " again"); err != nil || again != word {
-		return "", errors.Join(err, usageError{fmt.Errorf("these were two %ss", what)})
+		return "", errors.Join(err, usageError{fmt.Errorf("the %ss do not match", what)})
 	}
 	return word, nil
 }
@@ -119,17 +120,17 @@ func (a *app) thenLoad(b *admin.Backup, found func(*client, admin.Offer) (admin.
 		var refused *admin.Error
 		if s, err = found(server, o); errors.As(err, &refused) && refused.Code == "in_cluster" {
 			if err = server.call(a.ctx, "GET", "/v1/status", nil, &s); err == nil {
-				s = a.greet(server, s, "This node is in a cluster already.\n")
+				s = a.greet(server, s, "This node already belongs to a cluster.\n")
 			}
 		}
 		if err != nil {
 			return s, err
 		}
-		a.tell("\nThe former cluster had these nodes:\n")
+		a.tell("\nThe backed-up cluster had these nodes:\n")
 		for _, r := range b.Layout.Roles {
 			a.tell("  %s: --zone %s --capacity %d\n", r.Name, shellWord(r.Zone), r.Capacity)
 		}
-		a.tell("\nLeave this running: %v come back as soon as the cluster is complete.\n",
+		a.tell("\nKeep this command running: %v will be restored once enough nodes have joined.\n",
 			countSaved(b.Saved))
 		for !s.Ready {
 			if err := server.call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
@@ -154,16 +155,16 @@ func (a *app) loadAll(server *client, all []admin.Saved) {
 			err = server.call(a.ctx, "POST", "/v1/backup", one, &done)
 		}
 		if err != nil {
-			fmt.Fprintf(a.Err, "not back: %s%s: %v\n", one.Key, one.Bucket, err)
+			fmt.Fprintf(a.Err, "not restored: %s%s: %v\n", one.Key, one.Bucket, err)
 			continue
 		}
 		back = append(back, one)
 		if to := done.CopiedTo; to != nil {
-			a.tell("%s is not copied any more. Its copy is in %s/%s/%s\n", one.Bucket,
+			a.tell("Replication of %s is disabled. Its replicated objects are in %s/%s/%s\n", one.Bucket,
 				strings.TrimSuffix(to.Endpoint, "/"), to.Bucket, to.Prefix)
 		}
 	}
-	a.tell("%v are back, without objects.\n", countSaved(back))
+	a.tell("Restored %v, without objects.\n", countSaved(back))
 }
 
 // tell prints something for people, on the way to a result.

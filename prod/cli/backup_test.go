@@ -31,7 +31,7 @@ func TestBackup(t *testing.T) {
 	}
 	key := ok(`key id   (\S+)\nsecret   (\S+)`, "key", "create", "ci", "--data", "a")
 	ok("", "bucket", "create", "photos", "--owner", key[1], "--data", "a")
-	ok("has 1 access key and 1 bucket", "backup", "file", "--data", "a")
+	ok("contains 1 access key and 1 bucket", "backup", "file", "--data", "a")
 	raw, err := os.ReadFile(filepath.Join(dir, "file"))
 	if err != nil || strings.Contains(string(raw), key[1]) {
 		t.Errorf("the backup shows a key, or: %v", err)
@@ -40,10 +40,10 @@ func TestBackup(t *testing.T) {
 	first.exit()
 
 	second := node("b", "--from", "file")
-	second.await("1 access key and 1 bucket are back, without objects")
+	second.await("Restored 1 access key and 1 bucket, without objects")
 	second.await("This process is the node")
 	putAndGet(t, awaitReady(t, dir, "b"), key[1], key[2], "photos")
-	ok("are back, without objects", "init", "--from", "file", "--data", "b", "--zone", "z")
+	ok("Restored .*, without objects", "init", "--from", "file", "--data", "b", "--zone", "z")
 	if code, text := runWith(t, dir, "another horse\n", "init", "--from", "file", "--data", "c", "--zone",
 		"z").exit(); code != ExitFailed || !strings.Contains(text, "wrong key") {
 		t.Errorf("another passphrase: exit %d: %s", code, text)

@@ -13,13 +13,13 @@ import (
 )
 
 type layoutBuyCmd struct {
-	To      string             `required:"" placeholder:"SIZE" help:"Usable capacity to reach: 25T."`
-	Price   map[string]float64 `required:"" mapsep:"," placeholder:"ZONE=PRICE" help:"Price of a terabyte."`
-	NodeMax string             `placeholder:"SIZE" help:"Capacity up to which nodes can be enlarged."`
-	NewNode map[string]int     `mapsep:"," placeholder:"ZONE=N" help:"New nodes that the zone may get."`
-	Unit    string             `placeholder:"SIZE" help:"Smallest capacity for sale (1G)."`
-	Roles   string             `placeholder:"FILE" help:"Read the cluster from this file, without a server."`
-	Staged  bool               `help:"Start from the staged changes, instead of the live layout."`
+	To      string             `required:"" placeholder:"SIZE" help:"Target usable capacity, such as 25T."`
+	Price   map[string]float64 `required:"" mapsep:"," placeholder:"ZONE=PRICE" help:"Price per terabyte in a zone."`
+	NodeMax string             `placeholder:"SIZE" help:"Maximum capacity to which a node can grow."`
+	NewNode map[string]int     `mapsep:"," placeholder:"ZONE=N" help:"Maximum number of new nodes in a zone."`
+	Unit    string             `placeholder:"SIZE" help:"Smallest capacity for sale (default: 1G)."`
+	Roles   string             `placeholder:"FILE" help:"Read node roles from a file, without a server."`
+	Staged  bool               `help:"Start from the staged changes instead of the live layout."`
 }
 
 // Run shows what to buy.
@@ -44,7 +44,7 @@ func (c layoutBuyCmd) Run(a *app) error {
 }
 
 // errStagedFile refuses two flags that do not go together.
-var errStagedFile = errors.New("--staged is for a running cluster, --roles for none: give one of them")
+var errStagedFile = errors.New("--staged requires a running cluster and cannot be combined with --roles")
 
 // purchase reads the flags.
 func (c layoutBuyCmd) purchase() (admin.Buy, error) {
@@ -64,7 +64,7 @@ func (c layoutBuyCmd) purchase() (admin.Buy, error) {
 	}
 	for zone, price := range c.Price {
 		if !(price > 0) || math.IsInf(price, 0) {
-			return in, usageError{fmt.Errorf("--price %s=%g: want a number above 0", zone, price)}
+			return in, usageError{fmt.Errorf("--price %s=%g: must be greater than 0", zone, price)}
 		}
 	}
 	return in, nil

@@ -8,8 +8,8 @@ import (
 )
 
 type checkCmd struct {
-	Blocks bool `help:"Read every block too and compare it with its hash."`
-	Leaks  bool `help:"Find blocks whose objects are gone. For clusters where every node has all buckets."`
+	Blocks bool `help:"Also read every block and verify its hash."`
+	Leaks  bool `help:"Find leaked blocks. Only for clusters in which every node stores all buckets."`
 }
 
 // checkReport is what check prints as JSON.
@@ -48,7 +48,7 @@ func (c checkCmd) Run(a *app) error {
 	}
 	err = a.print(r, func() { a.checked(found, c.Blocks) })
 	if err == nil && r.Faulty > 0 {
-		err = fmt.Errorf("%s in %s: see docs/operating.md, Check", plural(int(r.Faulty), "fault"),
+		err = fmt.Errorf("%s in %s: see docs/operating.md, Check", plural(int(r.Faulty), "error"),
 			loaded.Config.Data.Folder)
 	}
 	return err
@@ -64,9 +64,9 @@ func (a *app) checked(found *daemon.Checked, content bool) {
 		}
 		a.printf("%s%d %s", sep, t.Rows, t.Table)
 	}
-	how := "files not read; --blocks reads them"
+	how := "contents not verified (use --blocks)"
 	if content {
-		how = "every file read"
+		how = "all contents verified"
 	}
 	if found.NoDisk {
 		how = "the disk could not be read"
@@ -77,17 +77,17 @@ func (a *app) checked(found *daemon.Checked, content bool) {
 		n    int64
 		text string
 	}{
-		{b.Missing, "%s missing here, which other nodes hold\n"},
-		{b.Away, "%s on none of the disks in use, perhaps on one that is out of use\n"},
+		{b.Missing, "%s missing on this node but held by other nodes\n"},
+		{b.Away, "%s not on any active disk, possibly on a disk that is out of use\n"},
 		{b.Unreferenced, "%s without references\n"},
-		{b.Leftover, "%s in files that an interrupted write left\n"},
+		{b.Leftover, "%s in files left over from an interrupted write\n"},
 	} {
 		if note.n > 0 {
 			a.printf("          "+note.text, plural(int(note.n), "block"))
 		}
 	}
 	for _, fault := range found.Faults {
-		a.printf("fault     %s\n", fault)
+		a.printf("error     %s\n", fault)
 	}
 	switch {
 	case found.Faulty > int64(len(found.Faults)):

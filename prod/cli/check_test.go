@@ -30,7 +30,7 @@ func TestCheck(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, text = run(t, dir, "check").exit()
-	if code != ExitFailed || !strings.Contains(text, "fault     ") || !strings.Contains(text, "1 fault in") {
+	if code != ExitFailed || !strings.Contains(text, "error     ") || !strings.Contains(text, "1 error in") {
 		t.Errorf("check of a node without its key: exit %d: %s", code, text)
 	}
 	code, text = run(t, dir, "check", "--json").exit()
@@ -79,7 +79,7 @@ func TestRestoreLists(t *testing.T) {
 		t.Fatal(newest, err)
 	}
 	name := strings.TrimSuffix(filepath.Base(newest[0]), ".db")
-	if code, text := run(t, dir, "restore", name).exit(); code != 0 || !strings.Contains(text, "again") {
+	if code, text := run(t, dir, "restore", name).exit(); code != 0 || !strings.Contains(text, "Restored") {
 		t.Errorf("restore: exit %d: %s", code, text)
 	}
 	if code, text := run(t, dir, "check", "--blocks").exit(); code != 0 {

@@ -29,7 +29,7 @@ const (
 )
 
 // errNoServer means that no process listens at the server's address.
-var errNoServer = errors.New("no server answers")
+var errNoServer = errors.New("no server is running")
 
 // client is a client of one admin API.
 type client struct {
@@ -47,13 +47,13 @@ func (a *app) client() (*client, error) {
 	}
 	if url != "" {
 		if !strings.HasPrefix(url, "http://") && !strings.HasPrefix(url, "https://") {
-			return nil, usageError{fmt.Errorf("--admin %s: want http://host:port or https://host:port", url)}
+			return nil, usageError{fmt.Errorf("--admin %s: expected http://host:port or https://host:port", url)}
 		}
 		host := strings.TrimSuffix(strings.TrimPrefix(url, "http://"), "/")
 		token := a.getenv("GRANARY_ADMIN_TOKEN")
 		if token != "" && host != url && !config.IsLoopback(host) {
-			return nil, usageError{fmt.Errorf("--admin %s: a token is not sent beyond this machine "+
-				"without TLS: use https", url)}
+			return nil, usageError{fmt.Errorf("--admin %s: refusing to send the token to a remote host without "+
+				"TLS: use https", url)}
 		}
 		return &client{http: &http.Client{Timeout: requestTimeout}, base: strings.TrimSuffix(url, "/"),
 			token: token, where: "at " + url}, nil
@@ -98,29 +98,28 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 	resp, err := c.http.Do(req)
 	if err != nil {
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
-			return fmt.Errorf("%w %s: start one with granary server, or its service with sudo systemctl "+
-				"start granary", errNoServer, c.where)
+			return fmt.Errorf("%w %s: start it with granary server, or with sudo systemctl start granary",
+				errNoServer, c.where)
 		}
 		if errors.Is(err, os.ErrPermission) {
-			return fmt.Errorf("the server %s belongs to another user: run this command as root, by sudo",
-				c.where)
+			return fmt.Errorf("the server %s belongs to another user: run this command with sudo", c.where)
 		}
 		var unknown *tls.CertificateVerificationError
 		if errors.As(err, &unknown) {
-			return fmt.Errorf("ask the server %s: %w\nif the certificate is your own, name its file in "+
-				"SSL_CERT_FILE", c.where, err)
+			return fmt.Errorf("request to the server %s: %w\nto trust a self-signed certificate, set "+
+				"SSL_CERT_FILE to its path", c.where, err)
 		}
-		return fmt.Errorf("ask the server %s: %w", c.where, err)
+		return fmt.Errorf("request to the server %s: %w", c.where, err)
 	}
 	defer resp.Body.Close()
 	raw, err := io.ReadAll(io.LimitReader(resp.Body, answerMax))
 	if err != nil {
-		return fmt.Errorf("read the answer of the server %s: %w", c.where, err)
+		return fmt.Errorf("read the response from the server %s: %w", c.where, err)
 	}
 	if resp.StatusCode != http.StatusOK {
 		refused := &admin.Error{Status: resp.StatusCode}
 		if json.Unmarshal(raw, refused) != nil || refused.Message == "" {
-			return fmt.Errorf("the server %s answered %s: %.200q", c.where, resp.Status, raw)
+			return fmt.Errorf("the server %s returned %s: %.200q", c.where, resp.Status, raw)
 		}
 		return refused
 	}
@@ -128,7 +127,7 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 		return nil
 	}
 	if err := json.Unmarshal(raw, out); err != nil {
-		return fmt.Errorf("cannot read the answer of the server %s (is it another version?): %w", c.where,
+		return fmt.Errorf("invalid response from the server %s (does it run a different version?): %w", c.where,
 			err)
 	}
 	return nil
@@ -152,9 +151,9 @@ func (a *app) devStore(variable string) (dev daemon.Credentials, s admin.Status,
 	}
 	dev, err = daemon.LoadDev(loaded.Config.Data.Folder)
 	if errors.Is(err, fs.ErrNotExist) {
-		return dev, s, usageError{fmt.Errorf("no endpoint and key: set %s, AWS_ACCESS_KEY_ID and "+
-			"AWS_SECRET_ACCESS_KEY (granary env prints them for a --dev store), "+
-			"or name a --dev store by --data", variable)}
+		return dev, s, usageError{fmt.Errorf("no endpoint or credentials: set %s, AWS_ACCESS_KEY_ID and "+
+			"AWS_SECRET_ACCESS_KEY (granary env prints them for a --dev store), or select a --dev store with --data",
+			variable)}
 	}
 	if err == nil {
 		err = socketClient(loaded.Config.Data.Folder).call(a.ctx, "GET", "/v1/status", nil, &s)

@@ -10,7 +10,7 @@ import (
 // completeCmd lists the words that may come next on the command line. The completions of the shells, in
 // prod/package, run it for each key press.
 type completeCmd struct {
-	Words []string `arg:"" optional:"" help:"The words after granary. The last one is being typed."`
+	Words []string `arg:"" optional:"" help:"Arguments typed so far. The last one is completed."`
 }
 
 // Run prints a word in each line, a tab, and what it means.

@@ -10,8 +10,8 @@ import (
 )
 
 type consoleCmd struct {
-	Scope   string `default:"keys" enum:"read,keys,admin" help:"One of ${enum}, as of a token (${default})."`
-	SignOut bool   `help:"End all links and sessions of this node instead."`
+	Scope   string `default:"keys" enum:"read,keys,admin" help:"Session scope: ${enum} (default: ${default})."`
+	SignOut bool   `help:"Revoke all of this node's sign-in links and sessions."`
 }
 
 // Run prints a link that signs in to the console.
@@ -20,7 +20,7 @@ func (c consoleCmd) Run(a *app) error {
 		if err := a.ask("DELETE", "/v1/sessions", nil, nil); err != nil {
 			return err
 		}
-		return a.print(admin.Done{}, func() { a.printf("ended all links and sessions of this node\n") })
+		return a.print(admin.Done{}, func() { a.printf("revoked all sign-in links and sessions of this node\n") })
 	}
 	server, err := a.client()
 	if err != nil {
@@ -35,9 +35,8 @@ func (a *app) signInLink(server *client, scope string) error {
 		return err
 	}
 	return a.print(link, func() {
-		a.printf("Open the console in a browser:\n\n  %s\n\nThe link works once, within %.0f minutes, and "+
-			"has the scope %s. For another one: granary console\n",
-			link.URL, admin.LinkValid.Minutes(), scope)
+		a.printf("Open the console in a browser:\n\n  %s\n\nThe link can be used once, within %.0f minutes, and has "+
+			"scope %s. For a new link, run: granary console\n", link.URL, admin.LinkValid.Minutes(), scope)
 	})
 }
 
@@ -50,7 +49,7 @@ func (trafficCmd) Run(a *app) error {
 		return err
 	}
 	return a.print(list, func() {
-		t := a.table("MINUTES AGO", "REQUESTS", "REFUSED", "FAILED", "RECEIVED", "SENT")
+		t := a.table("MINUTES AGO", "REQUESTS", "DENIED", "FAILED", "RECEIVED", "SENT")
 		for i, m := range list {
 			if m.Requests > 0 {
 				t.row(len(list)-1-i, m.Requests, m.Refused, m.Failed, approx(m.Received), approx(m.Sent))
@@ -69,7 +68,7 @@ func (refusalsCmd) Run(a *app) error {
 		return err
 	}
 	return a.print(list, func() {
-		t := a.table("TIME", "FROM", "KEY", "VERIFIED", "ANSWER", "REQUEST")
+		t := a.table("TIME", "CLIENT", "KEY", "VERIFIED", "RESPONSE", "REQUEST")
 		for _, r := range list {
 			if r.Bucket != "" {
 				r.Operation += " " + r.Bucket + "/" + r.Object
@@ -77,6 +76,6 @@ func (refusalsCmd) Run(a *app) error {
 			t.row(r.Time.UTC().Format(time.DateTime), r.From, strconv.Quote(r.Key), yes(r.Verified),
 				fmt.Sprint(r.Status, " ", r.Error), strconv.Quote(r.Operation))
 		}
-		t.end("this node has refused nothing since its start")
+		t.end("no denied requests since this node started")
 	})
 }

@@ -18,7 +18,7 @@ func (c importCmd) garageKeys(a *app, moves []importer.Move) error {
 	}
 	g := importer.Garage{HTTP: outbound.New(), URL: c.GarageAdmin, Token: a.getenv("GARAGE_ADMIN_TOKEN")}
 	if g.Token == "" {
-		return usageError{errors.New("--garage-admin: put a token of that API into GARAGE_ADMIN_TOKEN")}
+		return usageError{errors.New("--garage-admin requires a Garage admin token in GARAGE_ADMIN_TOKEN")}
 	}
 	keys, err := g.Keys(a.ctx)
 	if err != nil {
@@ -26,7 +26,8 @@ func (c importCmd) garageKeys(a *app, moves []importer.Move) error {
 	}
 	own := slices.IndexFunc(keys, func(k importer.GarageKey) bool { return k.ID == c.Key })
 	if own < 0 {
-		return fmt.Errorf("the Garage at %s has no key %s: name the admin API of the source", g.URL, c.Key)
+		return fmt.Errorf("the Garage cluster at %s has no key %s: --garage-admin must be the admin API of the source",
+			g.URL, c.Key)
 	}
 	here := map[string][]string{}
 	for _, m := range moves {
@@ -35,7 +36,7 @@ func (c importCmd) garageKeys(a *app, moves []importer.Move) error {
 	}
 	for _, k := range keys {
 		if err := a.garageKey(k, here); err != nil {
-			return fmt.Errorf("copy the key %s: %w", k.ID, err)
+			return fmt.Errorf("import key %s: %w", k.ID, err)
 		}
 	}
 	return nil
@@ -49,7 +50,7 @@ func (a *app) garageKey(k importer.GarageKey, here map[string][]string) error {
 	in := admin.NewKey{ID: k.ID, Secret: k.Secret, Name: k.Name, CreateBuckets: k.Permissions.CreateBucket}
 	if !k.Expiration.IsZero() {
 		if in.ValidSeconds = int64(time.Until(k.Expiration).Seconds()); in.ValidSeconds <= 0 {
-			say("left out, it has expired")
+			say("skipped: expired")
 			return nil
 		}
 	}
@@ -57,7 +58,7 @@ func (a *app) garageKey(k importer.GarageKey, here map[string][]string) error {
 		return here[b.ID] == nil || !b.Permissions.Read && !b.Permissions.Write && !b.Permissions.Owner
 	})
 	if len(grants) == 0 {
-		say("left out, it may use none of these buckets")
+		say("skipped: no permissions on the imported buckets")
 		return nil
 	}
 	if err := a.ask("POST", "/v1/keys/import", in, nil); err != nil {
@@ -70,11 +71,11 @@ func (a *app) garageKey(k importer.GarageKey, here map[string][]string) error {
 			if err := a.ask("POST", bucketPath(name)+"/allow", grant, nil); err != nil {
 				return err
 			}
-			say("may use %s: %s", name, permissions(grant))
+			say("granted on %s: %s", name, permissions(grant))
 		}
 		for _, alias := range slices.Concat(b.GlobalAliases, b.LocalAliases) {
 			if !slices.Contains(here[b.ID], alias) {
-				say("its bucket %q is named %s here", alias, here[b.ID][0])
+				say("bucket %q was imported as %s", alias, here[b.ID][0])
 			}
 		}
 	}

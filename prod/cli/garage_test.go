@@ -33,7 +33,7 @@ func TestImportGarageKeys(t *testing.T) {
 	t.Setenv("GARAGE_ADMIN_TOKEN", "token")
 	code, text := runWith(t, here, from.Secret+"\n", "import", from.Endpoint, "demo:moved", "--key", from.Key,
 		"--garage-admin", garage.URL).exit()
-	want := regexp.MustCompile(`"demo" is named moved here\n.*GKexpired.*left out.*\n.*GKstranger.*left out`)
+	want := regexp.MustCompile(`"demo" was imported as moved\n.*GKexpired.*skipped.*\n.*GKstranger.*skipped`)
 	if code != 0 || !want.MatchString(text) || strings.Contains(text, from.Secret) {
 		t.Fatalf("exit %d: %s", code, text)
 	}

@@ -163,16 +163,16 @@ type globals struct {
 // settings are the flags that set keys of the configuration.
 type settings struct {
 	Name        *string  `placeholder:"NAME" help:"Display name of the node."`
-	Zone        *string  `placeholder:"ZONE" help:"Failure domain of this node: a site, a room, a provider."`
-	Capacity    *string  `placeholder:"SIZE" help:"Bytes that it offers: 500G, 1.5T (size of the disk)."`
-	Advertise   *string  `placeholder:"HOST[:PORT]" help:"Address that other nodes dial."`
-	PeersListen *string  `placeholder:"ADDR" help:"Address for other nodes."`
-	S3Listen    *string  `name:"s3-listen" placeholder:"ADDR" help:"Address for S3 clients (127.0.0.1:3900)."`
-	PlainHTTP   bool     `name:"plain-http" help:"Serve clients beyond loopback without TLS, too."`
-	AdminListen *string  `placeholder:"ADDR" help:"Address of the admin API over TCP (none)."`
-	Region      *string  `placeholder:"REGION" help:"The region S3 clients sign for (us-east-1)."`
-	LogLevel    *string  `placeholder:"LEVEL" help:"debug, info, warn or error (info)."`
-	Set         []string `sep:"none" placeholder:"KEY=VALUE" help:"Set any key of the configuration."`
+	Zone        *string  `placeholder:"ZONE" help:"Failure domain of this node, such as a site or a rack."`
+	Capacity    *string  `placeholder:"SIZE" help:"Storage capacity, such as 500G or 1.5T (default: disk size)."`
+	Advertise   *string  `placeholder:"HOST[:PORT]" help:"Address at which other nodes reach this node."`
+	PeersListen *string  `placeholder:"ADDR" help:"Listen address for traffic between nodes."`
+	S3Listen    *string  `name:"s3-listen" placeholder:"ADDR" help:"S3 address (default: 127.0.0.1:3900)."`
+	PlainHTTP   bool     `name:"plain-http" help:"Allow remote clients to connect without TLS."`
+	AdminListen *string  `placeholder:"ADDR" help:"TCP listen address of the admin API (default: none)."`
+	Region      *string  `placeholder:"REGION" help:"S3 region for request signatures (default: us-east-1)."`
+	LogLevel    *string  `placeholder:"LEVEL" help:"Log level: debug, info, warn or error (default: info)."`
+	Set         []string `sep:"none" placeholder:"KEY=VALUE" help:"Override any configuration key."`
 }
 
 // flags returns the settings that were given.

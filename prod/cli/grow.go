@@ -11,9 +11,9 @@ import (
 // fromDev makes a --dev store the first node of a cluster.
 func (c initCmd) fromDev(a *app, loaded *config.Loaded) error {
 	if c.Replicas != 1 && c.Replicas != 3 || c.MinZones != 0 || c.Zones != 0 || c.Gateway || c.From != "" {
-		return usageError{errors.New("the data folder holds a --dev store, which keeps its data and grows " +
-			"to three replicas: leave out --replicas, --zones, --min-zones, --gateway and --from, or " +
-			"choose another folder with --data")}
+		return usageError{errors.New("the data directory holds a --dev store, which keeps its data and grows to " +
+			"three replicas: omit --replicas, --zones, --min-zones, --gateway and --from, or choose another " +
+			"directory with --data")}
 	}
 	a.fromDev = true
 	return a.member(c.settings, nil, func(server *client, o admin.Offer) (s admin.Status, err error) {
@@ -33,7 +33,7 @@ func (c initCmd) fromDev(a *app, loaded *config.Loaded) error {
 			return s, err
 		}
 		s = a.greet(server, s,
-			"The --dev store is now the first node of a cluster, with its data and its access key.\n")
+			"The --dev store is now the first node of a cluster. Its data and access key are kept.\n")
 		return s, a.invite(server, s, c.Replicas-1)
 	})
 }
@@ -46,11 +46,12 @@ func grows(s admin.Status) bool {
 // growth says what comes next in such a store.
 func growth(c *admin.Cloud) string {
 	if c.KeyMissing {
-		return "The data keeps one copy: it is encrypted, and a new node has no key. Next: granary status"
+		return "The data stays at one replica because it is encrypted and a new node lacks the key. Next: " +
+			"granary status"
 	}
 	if *c.NodesMissing > 0 {
-		return "The data has one copy until a third node joins. Next: granary join on it, with an " +
-			"unused token, or one of granary node invite"
+		return "The data has one replica until a third node joins. Next: run granary join on that node, with an " +
+			"unused token or a new one from granary node invite"
 	}
-	return "The data gets three copies now. Next: granary status warns until it has them"
+	return "The data is now being copied to three replicas. Next: granary status shows a warning until that is done"
 }

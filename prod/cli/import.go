@@ -16,16 +16,16 @@ import (
 )
 
 type importCmd struct {
-	Source  string   `arg:"" help:"The S3 endpoint of another store, or a folder."`
-	Buckets []string `arg:"" name:"bucket" optional:"" help:"Only these; OLD:NEW renames. Folders need one."`
-	Key     string   `placeholder:"KEY" help:"The access key there. Its secret is read from standard input."`
-	Region  string   `placeholder:"REGION" help:"The region there, if it is not us-east-1."`
-	Rate    string   `placeholder:"SIZE" help:"At most so many bytes per second, such as 20M."`
-	Latest  bool     `help:"Leave out old versions."`
-	Replace bool     `help:"Replace objects that were written here after they were written there."`
+	Source  string   `arg:"" help:"Source S3 endpoint or local directory."`
+	Buckets []string `arg:"" name:"bucket" optional:"" help:"Buckets to import (default: all); OLD:NEW renames."`
+	Key     string   `placeholder:"KEY" help:"Source access key; its secret is read from standard input."`
+	Region  string   `placeholder:"REGION" help:"Source region (default: us-east-1)."`
+	Rate    string   `placeholder:"SIZE" help:"Bandwidth limit in bytes per second, such as 20M."`
+	Latest  bool     `help:"Import only the latest version of each object."`
+	Replace bool     `help:"Overwrite objects that are newer here than in the source."`
 
-	ReadThrough bool   `help:"Serve objects from the other store until they are here."`
-	GarageAdmin string `placeholder:"URL" help:"Copy keys and grants from Garage, by GARAGE_ADMIN_TOKEN."`
+	ReadThrough bool   `help:"Serve objects from the source until they are imported."`
+	GarageAdmin string `placeholder:"URL" help:"Import keys and grants from Garage (set GARAGE_ADMIN_TOKEN)."`
 
 	AllowDotSegments bool `help:"With --read-through, also forward keys with . or .. segments."`
 }
@@ -33,13 +33,13 @@ type importCmd struct {
 // Run imports buckets, and prints a receipt.
 func (c importCmd) Run(a *app) error {
 	if c.AllowDotSegments && !c.ReadThrough {
-		return usageError{errors.New("--allow-dot-segments needs --read-through")}
+		return usageError{errors.New("--allow-dot-segments requires --read-through")}
 	}
 	rate := config.Size(0)
 	if c.Rate != "" {
 		var err error
 		if rate, err = config.ParseSize(c.Rate); err != nil || rate < importer.RateMin {
-			return usageError{errors.Join(err, fmt.Errorf("--rate %s: at least %s", c.Rate,
+			return usageError{errors.Join(err, fmt.Errorf("--rate %s: must be at least %s", c.Rate,
 				config.Size(importer.RateMin).Approx()))}
 		}
 	}
@@ -64,10 +64,10 @@ func (c importCmd) Run(a *app) error {
 	receipts, err := i.Run(a.ctx, moves)
 	stop()
 	if errors.Is(err, importer.ErrVersions) {
-		return usageError{fmt.Errorf("%w: add --latest, or leave out --read-through", err)}
+		return usageError{fmt.Errorf("%w: add --latest or omit --read-through", err)}
 	}
 	if err != nil && !s3client.Refused(err) {
-		return fmt.Errorf("%w\nThe same command goes on where this one has stopped", err)
+		return fmt.Errorf("%w\nRun the same command again to resume the import", err)
 	} else if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (c importCmd) Run(a *app) error {
 	err = errors.Join(a.print(receipts, func() { c.receipts(a, receipts) }),
 		c.endReadThrough(a, moves, receipts))
 	if err == nil && different > 0 {
-		err = fmt.Errorf("%s not as in the source", plural(int(different), "key"))
+		err = fmt.Errorf("mismatch with the source in %s", plural(int(different), "key"))
 	}
 	return err
 }
@@ -94,10 +94,10 @@ func (c importCmd) moves(a *app, to *s3client.Bucket) ([]importer.Move, error) {
 	}
 	if !strings.HasPrefix(c.Source, "http://") && !strings.HasPrefix(c.Source, "https://") {
 		if c.ReadThrough || c.GarageAdmin != "" {
-			return nil, usageError{errors.New("--read-through and --garage-admin need an S3 endpoint")}
+			return nil, usageError{errors.New("--read-through and --garage-admin require an S3 endpoint as the source")}
 		}
 		if len(c.Buckets) != 1 {
-			return nil, usageError{fmt.Errorf("name the bucket that gets the files of %s", c.Source)}
+			return nil, usageError{fmt.Errorf("specify exactly one destination bucket for the files in %s", c.Source)}
 		}
 		return []importer.Move{{From: &importer.Folder{Root: c.Source, Headers: siteHeaders},
 			To: bucket(*to, c.Buckets[0])}}, nil
@@ -106,7 +106,7 @@ func (c importCmd) moves(a *app, to *s3client.Bucket) ([]importer.Move, error) {
 		return nil, usageError{err}
 	}
 	if c.Key == "" {
-		return nil, usageError{errors.New("name an access key of the other store by --key")}
+		return nil, usageError{errors.New("missing --key: specify an access key for the source")}
 	}
 	secret, err := a.readWord("secret")
 	if err != nil {
@@ -128,25 +128,25 @@ func (c importCmd) moves(a *app, to *s3client.Bucket) ([]importer.Move, error) {
 
 // receipts prints the comparison of both sides.
 func (c importCmd) receipts(a *app, all []importer.Receipt) {
-	t := a.table("BUCKET", "OBJECTS", "SIZE", "EQUAL", "ONLY HERE")
+	t := a.table("BUCKET", "OBJECTS", "SIZE", "MATCHING", "NOT IN SOURCE")
 	for _, r := range all {
-		equal := "all, by checksums"
+		equal := "all, by checksum"
 		if r.Different > 0 {
 			equal = fmt.Sprintf("all but %s", plural(int(r.Different), "key"))
 		}
 		t.row(r.Bucket, r.Objects, config.Size(r.Bytes).Approx(), equal, r.OnlyHere)
 	}
-	t.end("the key may see no buckets there")
+	t.end("the access key cannot list any buckets in the source")
 	for _, r := range all {
 		if r.NoTags {
-			a.printf("%s: the other store does not tell the tags of objects\n", r.Bucket)
+			a.printf("%s: the source does not return object tags\n", r.Bucket)
 		}
 		for _, d := range r.Listed {
 			a.printf("%s/%s: %s\n", r.Bucket, escapeLine(string(d.Key)), escapeLine(d.Why))
 		}
 	}
 	if len(all) > 0 && c.GarageAdmin == "" {
-		a.printf("\nGrants are not copied. Each other key needs one:\n")
+		a.printf("\nPermissions are not imported. Grant them to each additional key with:\n")
 		for _, r := range all {
 			a.printf("  granary bucket allow %s --key KEY --read --write\n", r.Bucket)
 		}

@@ -108,7 +108,7 @@ func TestImport(t *testing.T) {
 		t.Errorf("unfinished uploads %v, %v; want one", begun, err)
 	}
 
-	all := `(?m)^photos +44 +11\.2 MB +all, by checksums +0$`
+	all := `(?m)^photos +44 +11\.2 MB +all, by checksum +0$`
 	if code, text := start(proxy, "photos").exit(); code != 0 || !regexp.MustCompile(all).MatchString(text) {
 		t.Fatalf("exit %d: %s", code, text)
 	}
@@ -174,14 +174,14 @@ func TestImportFolder(t *testing.T) {
 			t.Fatalf("%q: exit %d: %s; want %d, %s", args, got, text, code, want)
 		}
 	}
-	granary(0, `files +4 +9 B +all, by checksums +0`, "import", "f", "files")
+	granary(0, `files +4 +9 B +all, by checksum +0`, "import", "f", "files")
 	fill(t, dir, map[string]string{"f/a.txt": "changed", "f/b": ""})
-	granary(0, `files +5 +14 B +all, by checksums +0`, "import", "f", "files")
+	granary(0, `files +5 +14 B +all, by checksum +0`, "import", "f", "files")
 	if h, size, err := b.Head(t.Context(), "a/x.html", ""); err != nil || size != 3 ||
 		!strings.HasPrefix(h.Get("Content-Type"), "text/html") {
 		t.Errorf("%v, %d bytes, %v", h, size, err)
 	}
-	granary(2, "name the bucket", "import", "f")
+	granary(2, "one destination bucket", "import", "f")
 	granary(2, "at least 1.0 MB", "import", "f", "files", "--rate", "1K")
 	granary(1, "no such file", "import", filepath.Join("f", "none"), "files")
 }

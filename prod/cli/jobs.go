@@ -21,7 +21,7 @@ func (jobListCmd) Run(a *app) error {
 }
 
 func (a *app) jobs(list []admin.Job) {
-	t := a.table("JOB", "PASS", "DONE", "RATE", "ETA", "LIMIT", "STATE")
+	t := a.table("JOB", "PASS", "PROGRESS", "RATE", "ETA", "LIMIT", "STATE")
 	for _, j := range list {
 		state := "running"
 		switch {
@@ -50,26 +50,26 @@ func (a *app) jobs(list []admin.Job) {
 		t.row(j.Name, j.Passes+1, fmt.Sprintf("%d of %d %s", j.Done, j.Total, j.Unit), rate, eta, limit,
 			state)
 	}
-	t.end("no background work on this node")
+	t.end("no background jobs on this node")
 }
 
 type jobPauseCmd struct {
-	Job string `arg:"" help:"Name, as granary job list shows it."`
+	Job string `arg:"" help:"Job name, as shown by granary job list."`
 }
 
 // Run pauses a job of the node.
 func (c jobPauseCmd) Run(a *app) error { return a.postJob(c.Job, "pause") }
 
 type jobResumeCmd struct {
-	Job string `arg:"" help:"Name, as granary job list shows it."`
+	Job string `arg:"" help:"Job name, as shown by granary job list."`
 }
 
 // Run resumes a job of the node.
 func (c jobResumeCmd) Run(a *app) error { return a.postJob(c.Job, "resume") }
 
 type jobSpeedCmd struct {
-	Job   string `arg:"" help:"Name, as granary job list shows it."`
-	Speed string `arg:"" help:"Bytes per second, such as 100M; 0: no limit."`
+	Job   string `arg:"" help:"Job name, as shown by granary job list."`
+	Speed string `arg:"" help:"Bytes per second, such as 100M; 0 removes the limit."`
 }
 
 // Run bounds the speed of a job of the node.

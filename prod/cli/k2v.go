@@ -15,12 +15,12 @@ import (
 
 // k2vCmd are the commands about items.
 type k2vCmd struct {
-	Read   k2vReadCmd   `cmd:"" help:"Show the values of an item and its causality token."`
-	Insert k2vInsertCmd `cmd:"" help:"Write a value; with --token, replace those read with it."`
-	Delete k2vDeleteCmd `cmd:"" help:"Delete an item; with --token, only values read with it."`
+	Read   k2vReadCmd   `cmd:"" help:"Show an item's values and causality token."`
+	Insert k2vInsertCmd `cmd:"" help:"Write a value; with --token, replace the values it covers."`
+	Delete k2vDeleteCmd `cmd:"" help:"Delete an item; with --token, only the values it covers."`
 	List   k2vListCmd   `cmd:"" help:"List the items of a partition key."`
-	Index  k2vIndexCmd  `cmd:"" help:"List the partition keys of a bucket, and count their items."`
-	Poll   k2vPollCmd   `cmd:"" help:"Wait until an item changes, and show it."`
+	Index  k2vIndexCmd  `cmd:"" help:"List a bucket's partition keys with their item counts."`
+	Poll   k2vPollCmd   `cmd:"" help:"Wait for an item to change, then show it."`
 }
 
 // k2vValueMax bounds a value from standard input, in bytes; the server's own bound is lower.
@@ -28,18 +28,18 @@ const k2vValueMax = 4 << 20
 
 // k2vItem names an item on the command line.
 type k2vItem struct {
-	Bucket string `arg:"" help:"The bucket."`
-	PK     string `arg:"" name:"partition-key" help:"The partition key."`
-	SK     string `arg:"" name:"sort-key" help:"The sort key."`
+	Bucket string `arg:"" help:"Bucket name."`
+	PK     string `arg:"" name:"partition-key" help:"Partition key."`
+	SK     string `arg:"" name:"sort-key" help:"Sort key."`
 }
 
 // k2vRange names a range on the command line.
 type k2vRange struct {
-	Prefix  string `placeholder:"TEXT" help:"Only keys with this prefix."`
-	Start   string `placeholder:"KEY" help:"Begin here."`
-	End     string `placeholder:"KEY" help:"End before this."`
-	Limit   int    `placeholder:"N" help:"At most N (all, up to 8 MiB)."`
-	Reverse bool   `help:"From the greatest key down."`
+	Prefix  string `placeholder:"TEXT" help:"List only keys with this prefix."`
+	Start   string `placeholder:"KEY" help:"Start at this key (inclusive)."`
+	End     string `placeholder:"KEY" help:"End at this key (exclusive)."`
+	Limit   int    `placeholder:"N" help:"Maximum number of results (default: all, up to 8 MiB)."`
+	Reverse bool   `help:"List in descending order."`
 }
 
 // k2vClient returns a client for a bucket. Endpoint and key come from the environment, as granary env prints
@@ -60,7 +60,7 @@ func (a *app) k2vClient(bucket string, wait time.Duration) (*k2v.Client, error) 
 		return nil, err
 	}
 	if s.K2V == "" {
-		return nil, errors.New("the server serves no K2V: set k2v.listen")
+		return nil, errors.New("K2V is not enabled on the server: set k2v.listen")
 	}
 	c.Endpoint, c.Region = s.K2V, s.S3.Region
 	c.Key, c.Secret = auth.KeyID(dev.KeyID), auth.Secret(dev.Secret)
@@ -114,7 +114,7 @@ func (t *tokenFlag) Decode(ctx *kong.DecodeContext) error {
 	next := ctx.Scan.Pop()
 	text, ok := next.Value.(string)
 	if !ok || next.IsEOL() {
-		return errors.New("missing value: a causality token, as a read or a write printed it")
+		return errors.New("missing value: expected a causality token from an earlier read or write")
 	}
 	*t = tokenFlag(text)
 	return nil
@@ -122,14 +122,14 @@ func (t *tokenFlag) Decode(ctx *kong.DecodeContext) error {
 
 // k2vCondition is the condition of a write on the command line.
 type k2vCondition struct {
-	IfToken  tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Only if the token covers all present values."`
-	IfAbsent bool      `xor:"seen" help:"Only if the item has no value."`
+	IfToken  tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require that this token covers all current values."`
+	IfAbsent bool      `xor:"seen" help:"Require that the item has no value."`
 }
 
 type k2vInsertCmd struct {
 	k2vItem
 	k2vCondition
-	Value string    `arg:"" optional:"" help:"The value. Without it, or -: standard input."`
+	Value string    `arg:"" optional:"" help:"Value to write. If omitted or -, it is read from standard input."`
 	Token tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Causality token of the values to replace."`
 }
 
@@ -147,8 +147,8 @@ func (c k2vInsertCmd) Run(a *app) error {
 
 type k2vDeleteCmd struct {
 	k2vItem
-	IfToken tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Only if the token covers all present values."`
-	Token   tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Causality token of the values to delete (all)."`
+	IfToken tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require that this token covers all current values."`
+	Token   tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Causality token of the values to delete (default: all)."`
 }
 
 // Run deletes an item.
@@ -181,14 +181,14 @@ func (a *app) insert(i k2vItem, token tokenFlag, c k2vCondition, v k2v.Value) er
 		next, err = k.InsertIf(a.ctx, i.PK, i.SK, condition, v)
 	}
 	if errors.Is(err, k2v.ErrPrecondition) {
-		return fmt.Errorf("%w; the present token is %s", err, next)
+		return fmt.Errorf("%w; the current token is %s", err, next)
 	}
 	if err != nil {
 		return err
 	}
 	return a.print(map[string]k2v.Token{"token": next}, func() {
 		if next == "" {
-			a.printf("Done. The item has other values too: granary k2v read shows them.\n")
+			a.printf("Done. The item has concurrent values; show them with granary k2v read.\n")
 		} else {
 			a.printf("token    %s\n", next)
 		}
@@ -196,11 +196,11 @@ func (a *app) insert(i k2vItem, token tokenFlag, c k2vCondition, v k2v.Value) er
 }
 
 type k2vListCmd struct {
-	Bucket string `arg:"" help:"The bucket."`
-	PK     string `arg:"" name:"partition-key" help:"The partition key."`
+	Bucket string `arg:"" help:"Bucket name."`
+	PK     string `arg:"" name:"partition-key" help:"Partition key."`
 	k2vRange
-	Conflicts bool `help:"Only items with several values."`
-	Deleted   bool `help:"Deleted items too."`
+	Conflicts bool `help:"List only items with concurrent values."`
+	Deleted   bool `help:"Include deleted items."`
 }
 
 // Run lists items.
@@ -233,12 +233,12 @@ func (c k2vListCmd) Run(a *app) error {
 // more prints where a listing continues.
 func (a *app) more(more bool, next string) {
 	if more {
-		a.printf("There are more: --start %s\n", shellWord(next))
+		a.printf("More results are available: continue with --start %s\n", shellWord(next))
 	}
 }
 
 type k2vIndexCmd struct {
-	Bucket string `arg:"" help:"The bucket."`
+	Bucket string `arg:"" help:"Bucket name."`
 	k2vRange
 }
 
@@ -266,8 +266,8 @@ func (c k2vIndexCmd) Run(a *app) error {
 
 type k2vPollCmd struct {
 	k2vItem
-	Token   tokenFlag     `placeholder:"TOKEN" help:"Causality token of the known values (present ones)."`
-	Timeout time.Duration `default:"300s" help:"How long to wait, 1s to 600s (${default})."`
+	Token   tokenFlag     `placeholder:"TOKEN" help:"Causality token of the known values (default: current)."`
+	Timeout time.Duration `default:"300s" help:"Maximum wait, from 1s to 600s (default: ${default})."`
 }
 
 // Run waits for a change.
@@ -285,7 +285,7 @@ func (c k2vPollCmd) Run(a *app) error {
 	}
 	item, err := k.Poll(a.ctx, c.PK, c.SK, k2v.Token(c.Token), c.Timeout)
 	if errors.Is(err, k2v.ErrNothingNew) {
-		return fmt.Errorf("nothing changed within %v", c.Timeout)
+		return fmt.Errorf("the item did not change within %v", c.Timeout)
 	}
 	if err != nil {
 		return err

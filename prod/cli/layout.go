@@ -23,7 +23,7 @@ func (layoutShowCmd) Run(a *app) error {
 
 func (a *app) layout(l admin.Layout) {
 	if l.Version == 0 {
-		a.printf("no layout yet: %s\nwanted: %s\n", l.Missing, params(l.Params))
+		a.printf("no layout yet: %s\nparameters: %s\n", l.Missing, params(l.Params))
 	} else {
 		a.printf("layout version %d: %s, usable %s\n\n", l.Version, params(l.Params), approx(l.Usable))
 		t := a.table("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "TAGS")
@@ -51,7 +51,7 @@ func (a *app) changes(list []admin.Change) {
 
 // params describes the parameters of a layout.
 func params(p admin.Params) string {
-	zones := "as many zones as there are"
+	zones := "as many zones as possible"
 	if p.MinZones > 0 {
 		zones = "at least " + plural(p.MinZones, "zone")
 	}
@@ -81,11 +81,11 @@ func role(r *admin.Role) string {
 }
 
 type layoutAssignCmd struct {
-	Node     string   `arg:"" help:"Id, a prefix of it, or name."`
-	Zone     string   `placeholder:"ZONE" help:"Its zone (unchanged)."`
-	Capacity string   `placeholder:"SIZE" help:"Its capacity (unchanged)."`
-	Gateway  bool     `help:"It stores nothing."`
-	Tag      []string `placeholder:"TAG" help:"A label."`
+	Node     string   `arg:"" help:"Node name, ID or ID prefix."`
+	Zone     string   `placeholder:"ZONE" help:"New zone (default: unchanged)."`
+	Capacity string   `placeholder:"SIZE" help:"New capacity (default: unchanged)."`
+	Gateway  bool     `help:"Make the node a gateway, which stores no data."`
+	Tag      []string `placeholder:"TAG" help:"Tag for the node; may be repeated."`
 }
 
 // Run stages a role.
@@ -110,15 +110,15 @@ func (a *app) stage(path string, in any) error {
 	return a.print(l, func() {
 		a.layout(l)
 		if len(l.Staged) == 0 && l.StagedParams == nil {
-			a.printf("\nNothing is staged.\n")
+			a.printf("\nNo changes are staged.\n")
 			return
 		}
-		a.printf("\nSee what it would do with granary layout plan; apply it with granary layout apply.\n")
+		a.printf("\nPreview the changes with granary layout plan, and apply them with granary layout apply.\n")
 	})
 }
 
 type layoutRemoveCmd struct {
-	Node string `arg:"" help:"Id, a prefix of it, or name."`
+	Node string `arg:"" help:"Node name, ID or ID prefix."`
 }
 
 // Run stages the removal of a node's role.
@@ -128,11 +128,11 @@ func (c layoutRemoveCmd) Run(a *app) error {
 
 // paramFlags are parameters of a layout.
 type paramFlags struct {
-	Replicas   *int    `placeholder:"N" help:"Copies of each partition, on distinct nodes."`
-	MinZones   *int    `placeholder:"N" help:"Minimum number of zones of the copies; 0: as many as exist."`
-	MinRegions *int    `placeholder:"N" help:"Minimum number of regions; zones are named region/zone."`
-	Partitions *int    `placeholder:"N" help:"A power of two; at least 12 per node is advised."`
-	Tolerance  *string `placeholder:"SHARE" help:"Capacity that may be given up to move less: 1%, 0.01."`
+	Replicas   *int    `placeholder:"N" help:"Replicas of each partition, on distinct nodes."`
+	MinZones   *int    `placeholder:"N" help:"Minimum zones per partition; 0 means as many as possible."`
+	MinRegions *int    `placeholder:"N" help:"Minimum regions per partition; name zones region/zone."`
+	Partitions *int    `placeholder:"N" help:"Partition count: a power of two, ideally 12 or more per node."`
+	Tolerance  *string `placeholder:"SHARE" help:"Capacity to sacrifice for less data movement: 1% or 0.01."`
 }
 
 func (f paramFlags) params() (admin.NewParams, error) {
@@ -157,8 +157,8 @@ func (c layoutParamsCmd) Run(a *app) error {
 		return err
 	}
 	if in == (admin.NewParams{}) {
-		return usageError{errors.New("nothing to change: give --replicas, --min-zones, --min-regions, " +
-			"--partitions or --tolerance; granary layout show prints the present ones")}
+		return usageError{errors.New("no parameter specified: use --replicas, --min-zones, --min-regions, " +
+			"--partitions or --tolerance; granary layout show prints the current values")}
 	}
 	return a.stage("/v1/layout/params", in)
 }
@@ -211,9 +211,9 @@ func nodeName(c admin.Change) string {
 
 // applyFlags are conditions for a new version.
 type applyFlags struct {
-	Version uint64   `placeholder:"N" help:"Refuse unless the new version gets this number."`
-	Confirm []string `placeholder:"CODE" help:"Confirm these warnings of the plan."`
-	Yes     bool     `help:"Confirm all warnings of the plan."`
+	Version uint64   `placeholder:"N" help:"Fail unless the new layout gets this version number."`
+	Confirm []string `placeholder:"CODE" help:"Confirm the plan's warnings with these codes."`
+	Yes     bool     `help:"Confirm all of the plan's warnings."`
 }
 
 func (f applyFlags) apply() admin.Apply {
@@ -230,7 +230,7 @@ func (c layoutApplyCmd) Run(a *app) error {
 	}
 	return a.print(done, func() {
 		if done.Unchanged {
-			a.printf("nothing is staged: layout version %d stays\n", done.Version)
+			a.printf("no changes are staged: the layout remains at version %d\n", done.Version)
 			return
 		}
 		a.printf("layout version %d is live\n", done.Version)

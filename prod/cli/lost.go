@@ -19,7 +19,7 @@ func (blockLostCmd) Run(a *app) error {
 	return a.print(list, func() {
 		t := a.table("BLOCK", "STATE", "BUCKET", "KEY")
 		for _, b := range list {
-			state := "waited for"
+			state := "unavailable"
 			if b.MarkedLost {
 				state = "marked lost"
 			}
@@ -31,7 +31,7 @@ func (blockLostCmd) Run(a *app) error {
 				t.row(b.Block, state, o.Bucket, key)
 			}
 		}
-		t.end("no blocks are lost: reachable nodes have every block that this node should hold")
+		t.end("no lost blocks: every block that this node should hold has a reachable replica")
 	})
 }
 
@@ -52,9 +52,9 @@ func (a *app) lostBlocks() ([]admin.LostBlock, error) {
 }
 
 type blockMarkLostCmd struct {
-	Blocks []string `arg:"" optional:"" help:"Hashes, as granary block lost shows them."`
-	All    bool     `help:"All that granary block lost shows."`
-	Yes    bool     `help:"Accept that objects that need them become unreadable."`
+	Blocks []string `arg:"" optional:"" help:"Block hashes, as shown by granary block lost."`
+	All    bool     `help:"Mark all blocks that granary block lost lists."`
+	Yes    bool     `help:"Confirm that the affected objects become unreadable."`
 }
 
 // markLostMax is how many blocks one request names.
@@ -63,7 +63,7 @@ const markLostMax = 256
 // Run marks blocks lost.
 func (c blockMarkLostCmd) Run(a *app) error {
 	if c.All == (len(c.Blocks) > 0) {
-		return usageError{errors.New("name blocks, or say --all")}
+		return usageError{errors.New("specify either block hashes or --all")}
 	}
 	if c.All {
 		list, err := a.lostBlocks()
@@ -88,7 +88,7 @@ func (c blockMarkLostCmd) Run(a *app) error {
 		all.Refused, c.Blocks = append(all.Refused, done.Refused...), c.Blocks[n:]
 	}
 	return a.print(all, func() {
-		a.printf("marked %d blocks lost: the objects that need them cannot be read\n", len(all.Marked))
+		a.printf("marked %d blocks as lost: the affected objects cannot be read\n", len(all.Marked))
 		for _, r := range all.Refused {
 			a.printf("not marked: %s: %s\n", r.Block, r.Cause)
 		}

@@ -25,20 +25,20 @@ import (
 // mailCmd are the commands about mail. They run a store of their own, whose requests pass the admin API.
 type mailCmd struct {
 	User struct {
-		Add    mailAddCmd    `cmd:"" help:"Add a user, and print the recovery key."`
-		List   mailListCmd   `cmd:"" help:"List the users."`
-		Remove mailRemoveCmd `cmd:"" help:"Delete a user with all mail."`
-		Passwd mailPasswdCmd `cmd:"" help:"Change a user's password, or draw one for a device."`
-		Alias  mailAliasCmd  `cmd:"" help:"Give a user another address."`
+		Add    mailAddCmd    `cmd:"" help:"Add a user and print the recovery key."`
+		List   mailListCmd   `cmd:"" help:"List users."`
+		Remove mailRemoveCmd `cmd:"" help:"Delete a user and all of their mail."`
+		Passwd mailPasswdCmd `cmd:"" help:"Change a user's password, or generate a device password."`
+		Alias  mailAliasCmd  `cmd:"" help:"Add or remove an alias address."`
 		Quota  mailQuotaCmd  `cmd:"" help:"Limit the size of a user's mail."`
-		Rekey  mailRekeyCmd  `cmd:"" help:"Replace a user's keys after a theft."`
-	} `cmd:"" help:"Users of mail."`
-	Settings mailSettingsCmd `cmd:"" help:"Print the settings of a mail client."`
-	Import   mailImportCmd   `cmd:"" help:"Copy a user's mail from another IMAP server."`
-	Restore  mailRestoreCmd  `cmd:"" help:"Bring back a user's deleted mail."`
-	Check    mailCheckCmd    `cmd:"" help:"Read all mail of a user, and report damage."`
-	Resync   mailResyncCmd   `cmd:"" help:"Make a user's clients fetch all mail again."`
-	Serve    mailServeCmd    `cmd:"" help:"Serve one user's mail on this machine, from a store elsewhere."`
+		Rekey  mailRekeyCmd  `cmd:"" help:"Replace a user's encryption keys after a compromise."`
+	} `cmd:"" help:"Manage mail users."`
+	Settings mailSettingsCmd `cmd:"" help:"Print the settings for a mail client."`
+	Import   mailImportCmd   `cmd:"" help:"Import a user's mail from another IMAP server."`
+	Restore  mailRestoreCmd  `cmd:"" help:"Restore a user's deleted mail."`
+	Check    mailCheckCmd    `cmd:"" help:"Check a user's mail for missing or corrupt messages."`
+	Resync   mailResyncCmd   `cmd:"" help:"Force a user's clients to download all mail again."`
+	Serve    mailServeCmd    `cmd:"" help:"Serve one user's mail locally from a remote store."`
 }
 
 // mailListeners returns the listeners of a mail server as one line.
@@ -86,7 +86,7 @@ func (w mailWay) Do(r *http.Request) (*http.Response, error) {
 	defer answer.Body.Close()
 	refused := &admin.Error{Status: answer.StatusCode}
 	if json.NewDecoder(io.LimitReader(answer.Body, answerMax)).Decode(refused) != nil {
-		return nil, fmt.Errorf("the server %s answered %s", w.where, answer.Status)
+		return nil, fmt.Errorf("the server %s returned %s", w.where, answer.Status)
 	}
 	return nil, refused
 }
@@ -124,13 +124,13 @@ func (a *app) demoPassword(address string) string {
 
 // mailUser names a user on the command line.
 type mailUser struct {
-	Address string `arg:"" help:"The user's address."`
+	Address string `arg:"" help:"Email address of the user."`
 }
 
 // mailLogin names a user whose password the command needs.
 type mailLogin struct {
 	mailUser
-	PasswordFile string `placeholder:"FILE" help:"Has a password or the recovery key (it is asked for)."`
+	PasswordFile string `placeholder:"FILE" help:"File with the password or recovery key (default: prompt)."`
 }
 
 // with logs in, and calls f.
@@ -158,7 +158,7 @@ func (l mailLogin) with(a *app, f func(*mail.Store, *mail.Account) error) error 
 
 type mailRestoreCmd struct {
 	mailLogin
-	Since string `required:"" placeholder:"TIME" help:"How long ago, as 2h, or a time in UTC."`
+	Since string `required:"" placeholder:"TIME" help:"A duration ago, such as 2h, or an RFC 3339 time."`
 }
 
 // Run brings back deleted mail.
@@ -173,7 +173,7 @@ func (c mailRestoreCmd) Run(a *app) error {
 			return err
 		}
 		return a.print(map[string]int{"restored": n}, func() {
-			a.printf("Restored %s, deleted since %s.\n", plural(n, "message"),
+			a.printf("Restored %s deleted since %s.\n", plural(n, "message"),
 				since.UTC().Format(secondLayout))
 		})
 	})
@@ -192,10 +192,10 @@ func (c mailCheckCmd) Run(a *app) error {
 			for _, line := range faults {
 				a.printf("%s\n", line)
 			}
-			a.printf("Read %s: %s.\n", plural(n, "message"), plural(len(faults), "fault"))
+			a.printf("Checked %s: %s.\n", plural(n, "message"), plural(len(faults), "error"))
 		})
 		if err == nil && len(faults) > 0 {
-			err = errors.New("some mail is missing or damaged: see granary block lost")
+			err = errors.New("some mail is missing or corrupt: see granary block lost")
 		}
 		return err
 	})
@@ -210,15 +210,15 @@ func (c mailResyncCmd) Run(a *app) error {
 			return err
 		}
 		return a.print(struct{}{}, func() {
-			a.printf("The clients of %s will fetch all mail again.\n", c.Address)
+			a.printf("The clients of %s will download all mail again.\n", c.Address)
 		})
 	})
 }
 
 type mailImportCmd struct {
 	mailLogin
-	From             string `required:"" placeholder:"URL" help:"The other server: imaps://[USER@]HOST."`
-	FromPasswordFile string `placeholder:"FILE" help:"Has the password there (it is asked for)."`
+	From             string `required:"" placeholder:"URL" help:"Source server: imaps://[USER@]HOST."`
+	FromPasswordFile string `placeholder:"FILE" help:"File with the source password (default: prompt)."`
 }
 
 // Run copies an account.
@@ -228,7 +228,7 @@ func (c mailImportCmd) Run(a *app) error {
 		return usageError{fmt.Errorf("--from: %w", err)}
 	}
 	return c.with(a, func(store *mail.Store, account *mail.Account) error {
-		password, err := a.password(c.FromPasswordFile, "password at "+from.Hostname(), false)
+		password, err := a.password(c.FromPasswordFile, "password for "+from.Hostname(), false)
 		if err != nil {
 			return err
 		}
@@ -250,7 +250,7 @@ func (c mailImportCmd) Run(a *app) error {
 // mailReceipts prints what an import did, and fails if something is missing.
 func (a *app) mailReceipts(all []mailserver.Receipt) error {
 	err := a.print(all, func() {
-		t := a.table("SOURCE", "MAILBOX", "MESSAGES", "WERE HERE", "COPIED", "SIZE")
+		t := a.table("SOURCE", "MAILBOX", "MESSAGES", "ALREADY PRESENT", "COPIED", "SIZE")
 		for _, r := range all {
 			t.row(r.Source, r.Mailbox, r.Messages, r.Present, r.Copied, approx(r.Bytes))
 		}
@@ -262,8 +262,8 @@ func (a *app) mailReceipts(all []mailserver.Receipt) error {
 		}
 	})
 	if slices.ContainsFunc(all, func(r mailserver.Receipt) bool { return len(r.Faults) > 0 }) {
-		return errors.New("not all mail was copied; the same command goes on where this one failed")
+		return errors.New("the import is incomplete: run the same command again to resume it")
 	}
-	a.tell("All messages of the source are here.\n")
+	a.tell("All messages were imported.\n")
 	return err
 }

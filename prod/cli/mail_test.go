@@ -51,8 +51,8 @@ func TestMail(t *testing.T) {
 	want(0, "", "mail settings mutt "+alice, "set folder = 'imap://"+demo[2])
 
 	recovery := want(0, "first", "mail user add "+alice+" --quota 1G", `\n  (\S+)\n`)[1]
-	want(0, "", "mail user alias "+alice+" info@example.org", "goes to")
-	want(ExitFailed, "", "mail user alias demo@localhost info@example.org --remove", "no alias of")
+	want(0, "", "mail user alias "+alice+" info@example.org", "delivered to")
+	want(ExitFailed, "", "mail user alias demo@localhost info@example.org --remove", "not an alias of")
 	want(0, "", "mail user quota "+alice+" 2G", "2.0 GB")
 	phone := want(0, recovery, "mail user passwd "+alice+" --device phone", `\n  (\S+)\n`)[1]
 	bucket := want(0, "", "mail user list", alice+` +info@example.org +2.0 GB +main,phone,recovery +(\S+)`)[1]
@@ -72,7 +72,7 @@ func TestMail(t *testing.T) {
 	check(os.WriteFile(filepath.Join(dir, "new"), []byte("second\n"), 0o600))
 	want(0, "first", "mail user rekey "+alice+" --new-password-file new", "recovery key")
 	want(ExitFailed, phone, "mail check "+alice, "wrong address or password")
-	want(0, "", "mail check "+alice+" --password-file new", "Read 1 message: 0 faults")
+	want(0, "", "mail check "+alice+" --password-file new", "Checked 1 message: 0 errors")
 
 	key := want(0, "", "key create home", `key id   (\S+)\nsecret   (\S+)`)
 	t.Setenv("AWS_ACCESS_KEY_ID", key[1])

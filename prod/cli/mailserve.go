@@ -27,12 +27,12 @@ import (
 const homeConnectionsMax = 256
 
 type mailServeCmd struct {
-	Bucket      string `required:"" placeholder:"NAME" help:"The user's bucket; mail user list shows it."`
-	Endpoint    string `placeholder:"URL" help:"The S3 endpoint (AWS_ENDPOINT_URL)."`
-	K2VEndpoint string `name:"k2v-endpoint" placeholder:"URL" help:"The K2V endpoint (K2V_ENDPOINT)."`
-	Listen      string `default:"127.0.0.1:1143" placeholder:"ADDR" help:"Address for IMAP (${default})."`
+	Bucket      string `required:"" placeholder:"NAME" help:"The user's bucket, as shown by mail user list."`
+	Endpoint    string `placeholder:"URL" help:"S3 endpoint (default: AWS_ENDPOINT_URL)."`
+	K2VEndpoint string `name:"k2v-endpoint" placeholder:"URL" help:"K2V endpoint (default: K2V_ENDPOINT)."`
+	Listen      string `default:"127.0.0.1:1143" placeholder:"ADDR" help:"IMAP address (default: ${default})."`
 	// KeepDeleted matters because this server, too, removes old deleted mail.
-	KeepDeleted time.Duration `default:"168h" placeholder:"TIME" help:"As mail.keep_deleted (${default})."`
+	KeepDeleted time.Duration `default:"168h" placeholder:"TIME" help:"See mail.keep_deleted (default: ${default})."`
 }
 
 // store returns the store of the bucket. The access key comes from the environment.
@@ -47,8 +47,8 @@ func (c mailServeCmd) store(a *app, env rt.Env) (*mail.Store, error) {
 		Endpoint: cmp.Or(c.K2VEndpoint, a.getenv("K2V_ENDPOINT")),
 		Region:   s3.Region, Key: auth.KeyID(s3.Key), Secret: auth.Secret(s3.Secret), Now: time.Now}
 	if s3.Endpoint == "" || items.Endpoint == "" || s3.Key == "" || s3.Secret == "" {
-		return nil, usageError{errors.New("give --endpoint and --k2v-endpoint, and a key of the bucket in " +
-			"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")}
+		return nil, usageError{errors.New("missing endpoints or credentials: set --endpoint and --k2v-endpoint, and " +
+			"an access key for the bucket in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")}
 	}
 	ctx, cancel := context.WithTimeout(a.ctx, requestTimeout)
 	defer cancel()
@@ -62,8 +62,8 @@ func (c mailServeCmd) store(a *app, env rt.Env) (*mail.Store, error) {
 // Run serves IMAP until it is stopped.
 func (c mailServeCmd) Run(a *app) error {
 	if !config.IsLoopback(c.Listen) || c.KeepDeleted < time.Hour || c.KeepDeleted > 8784*time.Hour {
-		return usageError{errors.New("--listen must be on loopback, since there is no TLS, and " +
-			"--keep-deleted from 1h to 8784h")}
+		return usageError{errors.New("--listen must be a loopback address, because there is no TLS, and " +
+			"--keep-deleted must be between 1h and 8784h")}
 	}
 	log, err := telemetry.NewLog(telemetry.LogOptions{Out: a.Err, Level: "warn"})
 	if err != nil {
@@ -82,7 +82,7 @@ func (c mailServeCmd) Run(a *app) error {
 	server := mailserver.New(mailserver.Config{Env: env, Store: store, Host: "localhost", Version: Version()})
 	server.Serve(config.IMAP, &inbound.Listener{Listener: l,
 		Places: inbound.NewPlaces(inbound.Options{Listener: config.IMAP, Max: homeConnectionsMax, Log: log})})
-	a.printf("The mail in %s is served at imap://%s. Passwords and keys stay on this machine.\n", c.Bucket,
+	a.printf("Serving the mail in %s at imap://%s. Passwords and keys stay on this machine.\n", c.Bucket,
 		l.Addr())
 	<-a.ctx.Done()
 	ctx, cancel := context.WithTimeout(context.Background(), daemon.StopTimeout)

@@ -12,8 +12,8 @@ import (
 )
 
 type mailSettingsCmd struct {
-	Client  string `arg:"" enum:"thunderbird,mutt,mbsync" help:"thunderbird, mutt or mbsync."`
-	Address string `arg:"" optional:"" help:"The user's address (demo@localhost)."`
+	Client  string `arg:"" enum:"thunderbird,mutt,mbsync" help:"Mail client: thunderbird, mutt or mbsync."`
+	Address string `arg:"" optional:"" help:"Email address of the user (default: demo@localhost)."`
 }
 
 // mailService is how a client reaches a listener.
@@ -55,17 +55,17 @@ func (c mailSettingsCmd) Run(a *app) error {
 	s := mailSettings{Address: cmp.Or(c.Address, daemon.DevAddress),
 		IMAP: service(m, config.IMAPS, config.IMAP), SMTP: service(m, config.Submissions, config.Submission)}
 	if s.Password = a.demoPassword(s.Address); c.Address == "" && s.Password == "" {
-		return usageError{errors.New("name the user: granary mail settings " + c.Client + " ADDRESS")}
+		return usageError{errors.New("missing address: granary mail settings " + c.Client + " ADDRESS")}
 	}
 	if s.IMAP == nil {
-		return errors.New("this node serves no IMAP: set mail.imaps_listen")
+		return errors.New("IMAP is not enabled on this node: set mail.imaps_listen")
 	}
 	write := map[string]func(*app){"thunderbird": s.thunderbird, "mutt": s.mutt, "mbsync": s.mbsync}
 	return a.print(s, func() { write[c.Client](a) })
 }
 
 func (s mailSettings) thunderbird(a *app) {
-	a.printf("Add a mail account with this address, and choose to configure it manually.\n\n")
+	a.printf("Add a mail account with this address and choose manual configuration.\n\n")
 	security := map[string]string{"tls": "SSL/TLS", "starttls": "STARTTLS", "none": "None"}
 	t := a.table("SERVER", "HOSTNAME", "PORT", "CONNECTION SECURITY", "AUTHENTICATION", "USERNAME")
 	row := func(name string, at *mailService) {
@@ -76,7 +76,7 @@ func (s mailSettings) thunderbird(a *app) {
 	}
 	t.end("")
 	if s.SMTP == nil {
-		a.printf("\nThis node takes no outgoing mail: see mail.submissions_listen.\n")
+		a.printf("\nOutgoing mail is not enabled on this node: see mail.submissions_listen.\n")
 	}
 	if s.Password != "" {
 		a.printf("\nThe password is %s\n", s.Password)
@@ -120,7 +120,7 @@ func (s mailSettings) mutt(a *app) {
 func (s mailSettings) mbsync(a *app) {
 	name, _, _ := strings.Cut(s.Address, "@")
 	security := map[string]string{"tls": "IMAPS", "starttls": "STARTTLS", "none": "None"}
-	password := "# It asks for the password, unless PassCmd names a command that prints it."
+	password := "# mbsync prompts for the password unless PassCmd is set."
 	if s.Password != "" {
 		password = "Pass " + s.Password + "\nAuthMechs LOGIN"
 	}

@@ -29,16 +29,15 @@ func (a *app) changeMail(done string, change func(*mail.Store) error) error {
 // recoveryKey prints a new recovery key.
 func (a *app) recoveryKey(done, address, key string) error {
 	return a.print(map[string]string{"address": address, "recovery_key": key}, func() {
-		a.printf("%s The recovery key is shown only now:\n\n  %s\n\n"+
-			"It works like a password. Without it or a password nobody can read this mail again.\n",
-			done, key)
+		a.printf("%s The recovery key is shown only once:\n\n  %s\n\nIt works like a password. If it and all "+
+			"passwords are lost, this mail cannot be decrypted.\n", done, key)
 	})
 }
 
 type mailAddCmd struct {
 	mailUser
-	PasswordFile string `placeholder:"FILE" help:"Has the password (it is asked for)."`
-	Quota        string `default:"0" placeholder:"SIZE" help:"The most mail that the user may have: 10G."`
+	PasswordFile string `placeholder:"FILE" help:"File with the password (default: prompt)."`
+	Quota        string `default:"0" placeholder:"SIZE" help:"Mail quota, such as 10G (default: no limit)."`
 }
 
 // Run adds a user.
@@ -102,33 +101,33 @@ func (mailListCmd) Run(a *app) error {
 
 type mailRemoveCmd struct {
 	mailUser
-	Yes bool `help:"Accept that the mail cannot be brought back."`
+	Yes bool `help:"Confirm that the mail is deleted permanently."`
 }
 
 // Run deletes a user.
 func (c mailRemoveCmd) Run(a *app) error {
 	if !c.Yes {
-		return usageError{fmt.Errorf("this deletes all mail of %s for good: confirm with --yes", c.Address)}
+		return usageError{fmt.Errorf("this permanently deletes all mail of %s: confirm with --yes", c.Address)}
 	}
-	return a.changeMail("Removed "+c.Address+" with all mail.", func(s *mail.Store) error {
+	return a.changeMail("Removed "+c.Address+" and all of their mail.", func(s *mail.Store) error {
 		return s.RemoveUser(a.ctx, c.Address)
 	})
 }
 
 type mailAliasCmd struct {
 	mailUser
-	Alias  string `arg:"" help:"The other address."`
-	Remove bool   `help:"Take it away."`
+	Alias  string `arg:"" help:"Alias address."`
+	Remove bool   `help:"Remove the alias."`
 }
 
 // Run adds or removes an alias.
 func (c mailAliasCmd) Run(a *app) error {
 	if !c.Remove {
-		return a.changeMail("Mail to "+c.Alias+" goes to "+c.Address+".", func(s *mail.Store) error {
+		return a.changeMail("Mail to "+c.Alias+" is now delivered to "+c.Address+".", func(s *mail.Store) error {
 			return s.AddAlias(a.ctx, c.Address, c.Alias)
 		})
 	}
-	return a.changeMail("Mail to "+c.Alias+" is refused.", func(s *mail.Store) error {
+	return a.changeMail("Mail to "+c.Alias+" is now rejected.", func(s *mail.Store) error {
 		users, err := s.Users(a.ctx)
 		if err != nil {
 			return err
@@ -137,7 +136,7 @@ func (c mailAliasCmd) Run(a *app) error {
 			return strings.EqualFold(u.Address, c.Address) &&
 				slices.Contains(u.Aliases, strings.ToLower(c.Alias))
 		}) {
-			return fmt.Errorf("%s is no alias of %s: see granary mail user list", c.Alias, c.Address)
+			return fmt.Errorf("%s is not an alias of %s: see granary mail user list", c.Alias, c.Address)
 		}
 		return s.RemoveAlias(a.ctx, c.Alias)
 	})
@@ -145,7 +144,7 @@ func (c mailAliasCmd) Run(a *app) error {
 
 type mailQuotaCmd struct {
 	mailUser
-	Size string `arg:"" help:"The most mail that the user may have: 10G; 0: no limit."`
+	Size string `arg:"" help:"Mail quota, such as 10G; 0 removes the limit."`
 }
 
 // Run sets the quota of a user.
@@ -155,22 +154,22 @@ func (c mailQuotaCmd) Run(a *app) error {
 		return usageError{err}
 	}
 	limit := cmp.Or(quotaText(admin.Quota{Bytes: int64(size)}), "any amount")
-	return a.changeMail(c.Address+" may have "+limit+" of mail.", func(s *mail.Store) error {
+	return a.changeMail(c.Address+" can store "+limit+" of mail.", func(s *mail.Store) error {
 		return s.SetQuota(a.ctx, c.Address, int64(size))
 	})
 }
 
 type mailPasswdCmd struct {
 	mailLogin
-	NewPasswordFile string `xor:"kind" placeholder:"FILE" help:"Has the new password (it is asked for)."`
-	Device          string `xor:"kind" placeholder:"NAME" help:"Draw another password, with this name."`
-	Remove          bool   `help:"Remove the password of the device."`
+	NewPasswordFile string `xor:"kind" placeholder:"FILE" help:"File with the new password (default: prompt)."`
+	Device          string `xor:"kind" placeholder:"NAME" help:"Generate an additional password for this device."`
+	Remove          bool   `help:"Remove the password of the --device."`
 }
 
 // Run changes a password.
 func (c mailPasswdCmd) Run(a *app) error {
 	if c.Remove && c.Device == "" || c.Device == mail.Main || c.Device == mail.Recovery {
-		return usageError{errors.New("name a device by --device, other than main and recovery")}
+		return usageError{errors.New("--device requires a name other than main and recovery")}
 	}
 	return c.with(a, func(_ *mail.Store, account *mail.Account) (err error) {
 		var password, done string
@@ -181,12 +180,12 @@ func (c mailPasswdCmd) Run(a *app) error {
 		case c.Device != "":
 			password = drawPassword()
 			shown["password"] = password
-			done = "The password of " + c.Device + " is shown only now:\n\n  " + password
+			done = "The password of " + c.Device + " is shown only once:\n\n  " + password
 		default:
 			if password, err = a.password(c.NewPasswordFile, "new password", true); err != nil {
 				return err
 			}
-			done = "Changed the password. Those of devices and the recovery key stay."
+			done = "Changed the password. Device passwords and the recovery key remain valid."
 		}
 		if err := account.SetPassword(a.ctx, cmp.Or(c.Device, mail.Main), password); err != nil {
 			return err
@@ -203,7 +202,7 @@ func drawPassword() string {
 
 type mailRekeyCmd struct {
 	mailLogin
-	NewPasswordFile string `placeholder:"FILE" help:"Has the new password (it is asked for)."`
+	NewPasswordFile string `placeholder:"FILE" help:"File with the new password (default: prompt)."`
 }
 
 // Run replaces the keys of a user.
@@ -218,9 +217,9 @@ func (c mailRekeyCmd) Run(a *app) error {
 			return err
 		}
 		if err != nil {
-			err = fmt.Errorf("run the command again, with the new password: %w", err)
+			err = fmt.Errorf("run the command again with the new password: %w", err)
 		}
-		const done = "Replaced the keys: all other passwords have ended."
+		const done = "Replaced the keys and revoked all other passwords."
 		return errors.Join(err, a.recoveryKey(done, c.Address, key))
 	})
 }

@@ -15,16 +15,16 @@ func Manual() string {
 	var b strings.Builder
 	b.WriteString(`.TH GRANARY 1
 .SH NAME
-granary \- a geo-distributed object store with the API of S3
+granary \- a geo-distributed, S3-compatible object store
 .SH SYNOPSIS
 .B granary
 .I command
 .RI [ flags ]
 .SH DESCRIPTION
-One program runs a node, and manages the cluster that the nodes form.
-A command finds the node by the data folder. It looks for ./granary-data, and then for the folder in
+granary runs a storage node and administers the cluster that the nodes form.
+Commands locate the node by its data directory: ./granary-data if it exists, otherwise the directory set in
 /etc/granary/granary.toml.
-.SH FLAGS OF EVERY COMMAND
+.SH GLOBAL FLAGS
 `)
 	writeFlags(&b, root)
 	b.WriteString(".SH COMMANDS\n")
@@ -36,15 +36,15 @@ A command finds the node by the data folder. It looks for ./granary-data, and th
 	b.WriteString(`.SH FILES
 .TP
 /etc/granary/granary.toml
-The configuration of the service.
+Configuration of the system service.
 .B granary config example
-explains every key.
+documents every setting.
 .TP
 /var/lib/granary
-Its data.
+Data directory of the system service.
 .SH EXIT STATUS
-0: done. 1: refused or failed. 2: the command line or the configuration is wrong. 3: the node stopped
-itself to protect data.
+0: success. 1: the operation was denied or failed. 2: invalid command line or configuration. 3: the node
+stopped itself to protect data.
 .SH SEE ALSO
 /usr/share/doc/granary
 `)

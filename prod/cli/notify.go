@@ -7,13 +7,13 @@ import (
 )
 
 type bucketNotifyCmd struct {
-	Name      string   `arg:"" help:"The bucket."`
-	URL       string   `arg:"" name:"url" optional:"" help:"The webhook; none: show how it goes with it."`
-	Events    []string `placeholder:"EVENT" help:"Which events (ObjectCreated:*,ObjectRemoved:*)."`
-	Prefix    string   `placeholder:"PREFIX" help:"Only objects whose keys begin like this."`
-	Suffix    string   `placeholder:"SUFFIX" help:"Only objects whose keys end like this."`
-	NewSecret bool     `help:"Replace the secret that signs the messages."`
-	Off       bool     `help:"Tell no webhook any more."`
+	Name      string   `arg:"" help:"Bucket name."`
+	URL       string   `arg:"" name:"url" optional:"" help:"Webhook URL. Omit it to show the delivery status."`
+	Events    []string `placeholder:"EVENT" help:"Event types (default: ObjectCreated:*,ObjectRemoved:*)."`
+	Prefix    string   `placeholder:"PREFIX" help:"Notify only for keys with this prefix."`
+	Suffix    string   `placeholder:"SUFFIX" help:"Notify only for keys with this suffix."`
+	NewSecret bool     `help:"Generate a new secret for signing notifications."`
+	Off       bool     `help:"Disable notifications."`
 }
 
 // Run sets the webhook of a bucket, or shows it.
@@ -23,7 +23,7 @@ func (c bucketNotifyCmd) Run(a *app) error {
 		if err := a.ask("DELETE", path, nil, nil); err != nil {
 			return err
 		}
-		return a.print(admin.Done{}, func() { a.printf("no webhook is told of %s any more\n", c.Name) })
+		return a.print(admin.Done{}, func() { a.printf("disabled event notifications for bucket %s\n", c.Name) })
 	}
 	var n admin.Notification
 	if c.URL == "" {
@@ -39,7 +39,7 @@ func (c bucketNotifyCmd) Run(a *app) error {
 	}
 	return a.print(n, func() {
 		a.notification(c.Name, n)
-		a.printf("secret   %s\n\nThe webhook checks the signature of each message by this secret.\n",
+		a.printf("secret   %s\n\nUse this secret in the webhook to verify the signature of each notification.\n",
 			n.Secret)
 	})
 }
@@ -47,7 +47,7 @@ func (c bucketNotifyCmd) Run(a *app) error {
 // notification prints the webhook of a bucket.
 func (a *app) notification(bucket string, n admin.Notification) {
 	if n.URL == "" {
-		a.printf("no webhook is told of changes; name one: granary bucket notify %s URL\n", bucket)
+		a.printf("event notifications are disabled; to enable them: granary bucket notify %s URL\n", bucket)
 		return
 	}
 	a.printf("webhook  %s\nevents   %s\n", n.URL, strings.Join(n.Events, ", "))
@@ -58,13 +58,13 @@ func (a *app) notification(bucket string, n admin.Notification) {
 	if s == nil {
 		return
 	}
-	a.printf("waiting  %s", plural(int(s.Waiting), "change"))
+	a.printf("backlog  %s", plural(int(s.Waiting), "change"))
 	if !s.Oldest.IsZero() {
-		a.printf(", the oldest since %s UTC", day(s.Oldest))
+		a.printf(", the oldest from %s UTC", day(s.Oldest))
 	}
 	a.printf("\n")
 	if s.Dropped > 0 {
-		a.printf("dropped  %s, which had waited too long\n", plural(int(s.Dropped), "change"))
+		a.printf("dropped  %s that expired before delivery\n", plural(int(s.Dropped), "change"))
 	}
 	if s.Error != "" {
 		a.printf("error    %s\n", s.Error)

@@ -22,8 +22,8 @@ type objectVersion struct {
 }
 
 type objectHistoryCmd struct {
-	Bucket string `arg:"" help:"A bucket that keeps versions."`
-	Key    string `arg:"" help:"The object."`
+	Bucket string `arg:"" help:"Bucket with versioning enabled."`
+	Key    string `arg:"" help:"Object key."`
 }
 
 // Run lists the versions of an object, the newest first.
@@ -48,7 +48,7 @@ func (c objectHistoryCmd) Run(a *app) error {
 			}
 			t.row(v.Time.Format(secondLayout), size, v.Version, note)
 		}
-		t.end("there is no such object, and there was none")
+		t.end("the object has no versions")
 	})
 }
 
@@ -75,11 +75,11 @@ func versions(ctx context.Context, b *s3client.Bucket, key string, prefix bool) 
 }
 
 type objectRestoreCmd struct {
-	Bucket string `arg:"" help:"A bucket that keeps versions."`
-	Key    string `arg:"" help:"The object; with --prefix, what the keys of the objects begin with."`
-	At     string `required:"" placeholder:"TIME" help:"As 2026-01-31T12:00:05Z, or how long ago: 90m."`
-	Prefix bool   `help:"Restore all objects whose keys begin with KEY."`
-	DryRun bool   `help:"Only show what would change."`
+	Bucket string `arg:"" help:"Bucket with versioning enabled."`
+	Key    string `arg:"" help:"Object key, or a key prefix with --prefix."`
+	At     string `required:"" placeholder:"TIME" help:"Time (2026-01-31T12:00:05Z) or duration ago (90m)."`
+	Prefix bool   `help:"Treat <key> as a prefix and restore all matching objects."`
+	DryRun bool   `help:"Show the result without changing any objects."`
 }
 
 // restored counts the objects of a restoration, as --json prints them.
@@ -104,8 +104,8 @@ func (c objectRestoreCmd) Run(a *app) error {
 	if kept, err := b.Versioning(a.ctx); err != nil {
 		return err
 	} else if kept != s3client.Enabled {
-		return fmt.Errorf("bucket %s keeps no versions now, so this might destroy objects: enable them "+
-			"first (aws s3api put-bucket-versioning)", c.Bucket)
+		return fmt.Errorf("versioning is not enabled on bucket %s, so a restore could destroy objects: enable it "+
+			"first with aws s3api put-bucket-versioning", c.Bucket)
 	}
 	all, err := versions(a.ctx, b, c.Key, c.Prefix)
 	if err != nil {
@@ -129,7 +129,7 @@ func (c objectRestoreCmd) Run(a *app) error {
 	}
 	err = a.print(done, func() {
 		if c.DryRun {
-			a.printf("This would be the result:\n")
+			a.printf("Dry run, no objects were changed:\n")
 		}
 		a.printf("%d restored, %d deleted, %d unchanged\n", done.Restored, done.Deleted, done.Unchanged)
 		for _, key := range slices.Sorted(maps.Keys(done.Failed)) {
@@ -197,7 +197,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 	}
 	at, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return at, fmt.Errorf("time %q: give one as %s, or how long ago, as 90m", text, secondLayout)
+		return at, fmt.Errorf("invalid time %q: expected a time like %s, or a duration like 90m", text, secondLayout)
 	}
 	return at, nil
 }

@@ -46,7 +46,7 @@ func TestRestoreObjects(t *testing.T) {
 	}
 	fill(t, dir, map[string]string{"pages/index.html": "one"})
 	granary(0, "1 uploaded", "website", "publish", "pages", "blog")
-	granary(1, "keeps no versions", "object", "restore", "blog", "index.html", "--at", "1h")
+	granary(1, "versioning is not enabled", "object", "restore", "blog", "index.html", "--at", "1h")
 	b, ctx := clientOf(t, dir, "blog"), t.Context()
 	if err := b.KeepVersions(ctx); err != nil {
 		t.Fatal(err)
@@ -56,7 +56,7 @@ func TestRestoreObjects(t *testing.T) {
 	}
 	granary(0, `(?s)TIME.* 3 .*latest.* 3 +null`, "object", "history", "blog", "index.html")
 	granary(0, "0 restored, 0 deleted, 1 unchanged", "object", "restore", "blog", "index.html", "--at", "0s")
-	granary(0, "(?s)would.*1 deleted", "object", "restore", "blog", "", "--prefix", "--at", "1h", "--dry-run")
+	granary(0, "(?s)Dry run.*1 deleted", "object", "restore", "blog", "", "--prefix", "--at", "1h", "--dry-run")
 	granary(0, "1 deleted", "object", "restore", "blog", "", "--prefix", "--at", "1h")
 	granary(0, `(?s)deleted .*latest.* 3 +null`, "object", "history", "blog", "index.html")
 	before := objectVersion{Key: "index.html", Version: "null"}

@@ -28,13 +28,13 @@ func (lockStatusCmd) Run(a *app) error {
 		for _, r := range s.Requests {
 			t.row(r.ID, r.Token, day(r.NotBefore), day(r.Expires), yes(r.Ready), r.Operation)
 		}
-		t.end("no admin requests are waiting")
+		t.end("no delayed admin requests")
 	})
 }
 
 type maxRetentionCmd struct {
-	Days   int    `arg:"" help:"The longest new retention, in days; 0 restores the default."`
-	Bucket string `placeholder:"NAME" help:"Set the maximum of this bucket instead of the cluster's."`
+	Days   int    `arg:"" help:"Maximum retention in days; 0 restores the default."`
+	Bucket string `placeholder:"NAME" help:"Set the limit for this bucket instead of the cluster."`
 }
 
 // Run sets the maximum retention of the cluster or of a bucket.
@@ -71,7 +71,7 @@ func (a *app) printBucketLock(b admin.Bucket) {
 }
 
 type lockCancelCmd struct {
-	ID string `arg:"" help:"The request, as granary object-lock status lists it."`
+	ID string `arg:"" help:"Request ID, as shown by granary object-lock status."`
 }
 
 // Run cancels a delayed admin request.
@@ -80,6 +80,6 @@ func (c lockCancelCmd) Run(a *app) error {
 		return err
 	}
 	return a.print(admin.Done{}, func() {
-		a.printf("cancelled request %s; its token can ask again until you delete it\n", c.ID)
+		a.printf("cancelled request %s; its token can repeat the request until you revoke the token\n", c.ID)
 	})
 }

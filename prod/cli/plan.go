@@ -18,7 +18,7 @@ import (
 
 // bandwidthFlag is an assumed bandwidth of the network.
 type bandwidthFlag struct {
-	Bandwidth string `placeholder:"SIZE" help:"Assumed bytes per second of unmeasured nodes: 100M."`
+	Bandwidth string `placeholder:"SIZE" help:"Assumed bytes per second for unmeasured nodes, such as 100M."`
 }
 
 func (f bandwidthFlag) bandwidth() (uint64, error) {
@@ -50,7 +50,7 @@ func (c layoutPlanCmd) Run(a *app) error {
 	}
 	err = a.print(p, func() {
 		if p.Unchanged {
-			a.printf("%s\nnothing is staged; granary layout explain says what limits the live layout\n",
+			a.printf("%s\nno changes are staged; granary layout explain shows the limits of the live layout\n",
 				p.Headline())
 			return
 		}
@@ -81,7 +81,7 @@ func confirmation(r *plan.Report) string {
 }
 
 type layoutExplainCmd struct {
-	Node string `arg:"" optional:"" help:"Id, a prefix of it, or name. Without: the whole layout."`
+	Node string `arg:"" optional:"" help:"Node name, ID or ID prefix (default: the whole layout)."`
 }
 
 // Run explains the live layout.
@@ -98,8 +98,8 @@ func (c layoutExplainCmd) Run(a *app) error {
 }
 
 type layoutRebalanceCmd struct {
-	Budget string `required:"" placeholder:"SIZE" help:"Most bytes to move if the cluster were full: 500G."`
-	DryRun bool   `help:"Only show what it would do."`
+	Budget string `required:"" placeholder:"SIZE" help:"Maximum data to move, assuming a full cluster, such as 500G."`
+	DryRun bool   `help:"Show the plan without applying it."`
 	applyFlags
 }
 
@@ -117,9 +117,9 @@ func (c layoutRebalanceCmd) Run(a *app) error {
 	return a.print(done, func() {
 		switch {
 		case done.Unchanged:
-			a.printf("nothing to gain: layout version %d stays\n", done.Version)
+			a.printf("no improvement found: the layout remains at version %d\n", done.Version)
 		case c.DryRun:
-			a.printf("%s\nDo it with granary layout rebalance --budget %s --version %d%s\n",
+			a.printf("%s\nApply it with granary layout rebalance --budget %s --version %d%s\n",
 				done.Report.Text(), c.Budget, done.Version, confirmation(done.Report))
 		default:
 			a.printf("%s\nlayout version %d is live\n", done.Report.Text(), done.Version)
@@ -128,12 +128,12 @@ func (c layoutRebalanceCmd) Run(a *app) error {
 }
 
 type layoutSimulateCmd struct {
-	Roles    string   `placeholder:"FILE" help:"Read the cluster from this file, without a server."`
-	Previous string   `placeholder:"FILE" help:"With --roles: start from the layout that --json printed."`
-	Remove   []string `placeholder:"NODE" help:"Without this node."`
-	Add      []string `placeholder:"NAME:ZONE:SIZE" help:"With one more node; size 0 is a gateway."`
-	Resize   []string `placeholder:"NODE:SIZE" help:"With another capacity of a node."`
-	Staged   bool     `help:"Start from the staged changes, instead of the live layout."`
+	Roles    string   `placeholder:"FILE" help:"Read node roles from a file, without a server."`
+	Previous string   `placeholder:"FILE" help:"With --roles: start from a layout saved with --json."`
+	Remove   []string `placeholder:"NODE" help:"Remove a node."`
+	Add      []string `placeholder:"NAME:ZONE:SIZE" help:"Add a node; size 0 adds a gateway."`
+	Resize   []string `placeholder:"NODE:SIZE" help:"Change a node's capacity."`
+	Staged   bool     `help:"Start from the staged changes instead of the live layout."`
 	paramFlags
 	bandwidthFlag
 }
@@ -149,7 +149,7 @@ func (c layoutSimulateCmd) Run(a *app) error {
 	case c.Roles != "" && c.Staged:
 		return usageError{errStagedFile}
 	case c.Roles == "" && c.Previous != "":
-		return usageError{errors.New("--previous needs --roles FILE")}
+		return usageError{errors.New("--previous requires --roles FILE")}
 	case c.Roles != "":
 		s, err = simulate(c.Roles, c.Previous, in)
 	default:
@@ -174,7 +174,7 @@ func (c layoutSimulateCmd) changes() (in admin.Simulate, err error) {
 		rest, size, ok := cutLast(text, ":")
 		name, zone, ok2 := cutLast(rest, ":")
 		if !ok || !ok2 {
-			return in, usageError{fmt.Errorf("--add %s: want NAME:ZONE:SIZE, as in persil:neptune:10T", text)}
+			return in, usageError{fmt.Errorf("--add %s: expected NAME:ZONE:SIZE, such as node4:paris:10T", text)}
 		}
 		capacity, err := config.ParseSize(size)
 		if err != nil {
@@ -185,7 +185,7 @@ func (c layoutSimulateCmd) changes() (in admin.Simulate, err error) {
 	for _, text := range c.Resize {
 		name, size, ok := cutLast(text, ":")
 		if !ok {
-			return in, usageError{fmt.Errorf("--resize %s: want NODE:SIZE, as in celeri:10T", text)}
+			return in, usageError{fmt.Errorf("--resize %s: expected NODE:SIZE, such as node1:10T", text)}
 		}
 		capacity, err := config.ParseSize(size)
 		if err != nil {
@@ -249,7 +249,7 @@ func applyChanges(path string, f *roles.File, in admin.Simulate) error {
 		for _, n := range f.Nodes {
 			names = append(names, n.Name)
 		}
-		return fmt.Errorf("%s %s: %s has no such node; it has %.200s", flag, name, path,
+		return fmt.Errorf("%s %s: no such node in %s, which lists %.200s", flag, name, path,
 			strings.Join(names, ", "))
 	}
 	for _, name := range in.Remove {
@@ -268,12 +268,12 @@ func applyChanges(path string, f *roles.File, in admin.Simulate) error {
 	}
 	for _, added := range in.Add {
 		if find(added.Name) >= 0 {
-			return fmt.Errorf("--add %s: %s has a node of that name: use --resize, or another name",
+			return fmt.Errorf("--add %s: %s already has a node with this name: use --resize or another name",
 				added.Name, path)
 		}
 		n := roles.Node{Name: added.Name, Zone: added.Zone, Capacity: added.Capacity}
 		if n.Name == "" || n.Zone == "" {
-			return fmt.Errorf("--add %s:%s: want a name and a zone", n.Name, n.Zone)
+			return fmt.Errorf("--add %s:%s: the name and zone must not be empty", n.Name, n.Zone)
 		}
 		f.Nodes = append(f.Nodes, n)
 	}

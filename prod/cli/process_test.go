@@ -163,7 +163,7 @@ func TestK2V(t *testing.T) {
 	if code, text := poll.exit(); code != 0 || !strings.Contains(text, `value    "bye"`) {
 		t.Errorf("poll: exit %d: %s", code, text)
 	}
-	ok("has other values", "insert", "demo", "mail", "a", "too")
+	ok("has concurrent values", "insert", "demo", "mail", "a", "too")
 	ok(`(?s)"a".*"bye".*"too"`, "list", "demo", "mail", "--conflicts")
 	ok(`"values":`, "read", "demo", "mail", "a", "--json")
 	ok(`^token    \S+\n$`, "delete", "demo", "mail", "a")
@@ -173,7 +173,7 @@ func TestK2V(t *testing.T) {
 	held := strings.Fields(ok(`^token    \S+\n$`, "insert", "demo", "locks", "l", "anna", "--if-absent"))[1]
 	ok(`^token    \S+\n$`, "insert", "demo", "locks", "l", "anna", "--if-token", held)
 	for want, args := range map[string][]string{
-		"the present token is ": {"insert", "demo", "locks", "l", "ben", "--if-absent"},
+		"the current token is ": {"insert", "demo", "locks", "l", "ben", "--if-absent"},
 		"PreconditionFailed":    {"delete", "demo", "locks", "l", "--if-token", held},
 	} {
 		code, text := run(t, dir, append([]string{"k2v"}, args...)...).exit()
@@ -249,7 +249,7 @@ func TestDevServer(t *testing.T) {
 		t.Errorf("after Ctrl-C: exit %d: %s", code, text)
 	}
 	if code, text := run(t, dir, "env").exit(); code != ExitFailed ||
-		!strings.Contains(text, "no server answers") ||
+		!strings.Contains(text, "no server is running") ||
 		strings.Contains(text, "export") {
 		t.Errorf("env without a server: exit %d: %s", code, text)
 	}
@@ -330,8 +330,8 @@ func TestThreeCommands(t *testing.T) {
 		want        string
 	}{
 		{tokens[0], "lyon", ExitFailed, "(?s)the token was used.*a join token works once.*is this machine"},
-		{far.String(), "lyon", ExitFailed, "the members could not reach this node"},
-		{tokens[1], "ZONE", ExitUsage, "in place of ZONE"},
+		{far.String(), "lyon", ExitFailed, "other nodes cannot reach this node"},
+		{tokens[1], "ZONE", ExitUsage, "replace ZONE"},
 	} {
 		code, text := run(t, dir, "join", mistake.token, "--zone", mistake.zone, "--data", "x",
 			"--s3-listen", "127.0.0.1:0", "--peers-listen", "127.0.0.1:0").exit()
@@ -348,7 +348,7 @@ func TestThreeCommands(t *testing.T) {
 	if code, text := third.exit(); code != 0 {
 		t.Errorf("a member that was stopped at once: exit %d: %s", code, text)
 	}
-	run(t, dir, "server", "--data", "c").await("granary \\S+ runs on")
+	run(t, dir, "server", "--data", "c").await("granary \\S+ is running in")
 	url := awaitReady(t, dir, "c")
 
 	code, text := run(t, dir, "key", "create", "ci", "--create-buckets", "--data", "b").exit()
@@ -378,7 +378,7 @@ func TestThreeCommands(t *testing.T) {
 	if code, text := second.exit(); code != 0 {
 		t.Errorf("after SIGTERM: exit %d: %s", code, text)
 	}
-	run(t, dir, "server", "--data", "b").await("granary \\S+ runs on")
+	run(t, dir, "server", "--data", "b").await("granary \\S+ is running in")
 	putAndGet(t, awaitReady(t, dir, "b"), key[1], key[2], "photos")
 	if _, err := os.Stat(filepath.Join(dir, "b", "granary.toml")); err != nil {
 		t.Errorf("what join was told was not kept: %v", err)
@@ -410,7 +410,7 @@ func TestStolenNode(t *testing.T) {
 		t.Errorf("node remove: exit %d: %s", code, text)
 	}
 	code, text = run(t, dir, "node", "remove", "--now", "c", "--data", "a").exit()
-	if code != 0 || !strings.Contains(text, "shut out node c") || strings.Contains(text, "NOT TOLD") ||
+	if code != 0 || !strings.Contains(text, "evicted node c") || strings.Contains(text, "NOT NOTIFIED") ||
 		!strings.Contains(text, "let another join") {
 		t.Fatalf("node remove --now: exit %d: %s", code, text)
 	}
@@ -456,7 +456,7 @@ func awaitReady(t *testing.T, dir, data string) string {
 func TestInitOfRunningServer(t *testing.T) {
 	dir := t.TempDir()
 	server := run(t, dir, "server", "--s3-listen", "127.0.0.1:0", "--peers-listen", "127.0.0.1:0")
-	server.await("S3 is not served yet: .*run granary init or granary join")
+	server.await("S3 is not ready yet: .*run granary init or granary join")
 	if code, text := run(t, dir, "init", "--zone", "z", "--region", "eu").exit(); code != ExitUsage ||
 		!strings.Contains(text, "--region cannot change") {
 		t.Errorf("init with a flag for the server: exit %d: %s", code, text)

@@ -87,7 +87,7 @@ func (s *troubled) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // incidental is what changes with every change of the protocols or formats.
 var incidental = regexp.MustCompile(`\d\d:\d\d|\d+\.\d ms|up \d\w+|cluster  \w+|(?m:^storage .*)|` +
-	`\S+ KB|node \w+ limits it`)
+	`\S+ KB|limited by node \w+`)
 
 // padding fills columns, whose widths depend on what is incidental.
 var padding = regexp.MustCompile(`(\S)  +`)
@@ -130,7 +130,7 @@ func (s *troubled) do(words []string) string {
 // TestQuestions holds the answers to an operator's questions, from real nodes in trouble. In the stories, a
 // dot stands for an empty line.
 func TestQuestions(t *testing.T) {
-	for _, name := range []string{"healthy", "site-down", "disk-lost", "layout-changing", "all-at-once"} {
+	for _, name := range []string{"healthy", "zone-down", "disk-lost", "layout-changing", "all-at-once"} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join("testdata", "questions", name+".txt")
 			golden.Check(t, path, golden.Replay(t, path, newTroubled(t).do))

@@ -10,14 +10,14 @@ import (
 // usage prints how full a bucket is, or all of them. nil: it is not known, for the reason why.
 func (a *app) usage(u *admin.Usage, why string) {
 	if why != "" {
-		a.printf("stored   not known: %s\n", why)
+		a.printf("stored   unknown: %s\n", why)
 	}
 	if u == nil {
 		return
 	}
 	a.printf("stored   %s, %s\n", plural(int(u.Objects), "object"), approx(u.Bytes))
 	if u.Versions > 0 {
-		a.printf("versions %d, with delete markers\n", u.Versions)
+		a.printf("versions %d, including delete markers\n", u.Versions)
 	}
 	if u.Uploads > 0 || u.UploadBytes > 0 {
 		a.printf("uploads  %d in progress, %s\n", u.Uploads, approx(u.UploadBytes))
@@ -54,9 +54,9 @@ func quotaText(q admin.Quota) string {
 }
 
 type bucketQuotaCmd struct {
-	Name    string  `arg:"" help:"The bucket."`
-	Size    *string `placeholder:"SIZE" help:"The most that it may hold: 500G, 1.5T; 0: no limit."`
-	Objects *int64  `placeholder:"N" help:"The most objects that it may hold; 0: no limit."`
+	Name    string  `arg:"" help:"Bucket name."`
+	Size    *string `placeholder:"SIZE" help:"Maximum size, such as 500G; 0 removes the limit."`
+	Objects *int64  `placeholder:"N" help:"Maximum number of objects; 0 removes the limit."`
 }
 
 // Run changes the quota of a bucket, or shows it.
@@ -87,8 +87,8 @@ func (c bucketQuotaCmd) Run(a *app) error {
 }
 
 type keyQuotaCmd struct {
-	ID   string `arg:"" help:"The access key's id or name."`
-	Size string `arg:"" help:"The most that all its buckets may hold together: 500G, 1.5T; 0: no limit."`
+	ID   string `arg:"" help:"Access key ID or name."`
+	Size string `arg:"" help:"Maximum total size, such as 500G; 0 removes the limit."`
 }
 
 // Run changes the quota of an access key.
@@ -106,6 +106,6 @@ func (c keyQuotaCmd) Run(a *app) error {
 			a.printf("key %s has no quota\n", k.ID)
 			return
 		}
-		a.printf("the buckets that key %s owns may hold %s together\n", k.ID, approx(k.QuotaBytes))
+		a.printf("the buckets owned by key %s are limited to %s in total\n", k.ID, approx(k.QuotaBytes))
 	})
 }

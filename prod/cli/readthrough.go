@@ -20,17 +20,17 @@ func (c importCmd) beginReadThrough(a *app, moves []importer.Move) error {
 		if err := a.ask("PUT", readThroughPath(m.To.Name), admin.Source{Endpoint: from.Endpoint,
 			Bucket: from.Name, Region: from.Region, Key: from.Key, Secret: from.Secret,
 			AllowDotSegments: c.AllowDotSegments}, nil); err != nil {
-			return fmt.Errorf("begin the read-through of %s: %w", m.To.Name, err)
+			return fmt.Errorf("enable read-through for %s: %w", m.To.Name, err)
 		}
 		var b admin.Bucket
 		if err := a.ask("GET", bucketPath(m.To.Name), nil, &b); err != nil {
 			return err
 		} else if b.ReadThrough == nil {
-			return fmt.Errorf("the read-through of %s was ended meanwhile", m.To.Name)
+			return fmt.Errorf("read-through for %s was disabled concurrently", m.To.Name)
 		}
 		moves[n].SharedSince = time.Unix(b.ReadThrough.Since, 0)
 	}
-	fmt.Fprintln(a.Err, "read-through is on: programs may use this store now")
+	fmt.Fprintln(a.Err, "read-through is enabled: clients can now use this store")
 	return nil
 }
 
@@ -41,21 +41,21 @@ func (c importCmd) endReadThrough(a *app, moves []importer.Move, receipts []impo
 	}
 	for n, r := range receipts {
 		if r.Different > r.Newer {
-			fmt.Fprintf(a.Err, "%s: read-through stays on: import again with only the bucket %s:%[1]s, "+
-				"or granary bucket read-through %[1]s --off\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
+			fmt.Fprintf(a.Err, "%s: read-through remains enabled: run the import again for bucket %s:%[1]s only, or "+
+				"run granary bucket read-through %[1]s --off\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
 			continue
 		}
 		if err := a.ask("DELETE", readThroughPath(r.Bucket), nil, nil); err != nil {
-			return fmt.Errorf("end the read-through of %s: %w", r.Bucket, err)
+			return fmt.Errorf("disable read-through for %s: %w", r.Bucket, err)
 		}
-		fmt.Fprintf(a.Err, "%s: all is here, read-through is off\n", r.Bucket)
+		fmt.Fprintf(a.Err, "%s: import complete, read-through is disabled\n", r.Bucket)
 	}
 	return nil
 }
 
 type bucketSourceCmd struct {
-	Name string `arg:"" help:"The bucket."`
-	Off  bool   `help:"End it: objects that are not imported are missing then."`
+	Name string `arg:"" help:"Bucket name."`
+	Off  bool   `help:"Disable read-through. Objects not yet imported become unavailable."`
 }
 
 // Run shows or ends the read-through of a bucket.
@@ -74,6 +74,6 @@ func (c bucketSourceCmd) Run(a *app) error {
 			a.printf("%s reads missing objects from %s/%s\n", b.Name, s.Endpoint, s.Bucket)
 			return
 		}
-		a.printf("%s has no read-through\n", b.Name)
+		a.printf("read-through is disabled for %s\n", b.Name)
 	})
 }

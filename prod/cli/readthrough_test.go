@@ -28,7 +28,7 @@ func TestImportReadThrough(t *testing.T) {
 	put(from, "old")
 	proxy, reached, free := holding(t, from.Endpoint, "bytes=0-")
 	p := runWith(t, here, from.Secret+"\n", "import", proxy, "--key", from.Key, "--read-through")
-	p.await("read-through is on")
+	p.await("read-through is enabled")
 	<-reached
 	sees("old")
 	if _, text := run(t, here, "bucket", "read-through", "demo", "--json").exit(); !strings.Contains(text,

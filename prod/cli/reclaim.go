@@ -3,8 +3,8 @@ package cli
 import "granary/core/api/admin"
 
 type reclaimCmd struct {
-	Now bool `required:"" help:"Free the space within minutes, not hours."`
-	Yes bool `help:"Accept that uploads and downloads of more than a minute fail meanwhile."`
+	Now bool `required:"" help:"Free the space within minutes instead of hours."`
+	Yes bool `help:"Confirm that uploads and downloads longer than a minute fail during the reclaim."`
 }
 
 // Run has the cluster free the space of replaced and deleted data.
@@ -13,6 +13,6 @@ func (c reclaimCmd) Run(a *app) error {
 		return err
 	}
 	return a.print(admin.Done{}, func() {
-		a.printf("the space will be free in about five minutes: see granary status\n")
+		a.printf("the space will be freed in about five minutes: see granary status\n")
 	})
 }

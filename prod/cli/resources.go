@@ -41,7 +41,7 @@ func (a *app) readLine(what string) (string, error) {
 	}
 	if line = strings.TrimRight(line, "\r\n"); strings.TrimSpace(line) == "" {
 		if err == nil || errors.Is(err, io.EOF) {
-			err = errors.New("it is empty")
+			err = errors.New("the input is empty")
 		}
 		return "", usageError{fmt.Errorf("read the %s from standard input: %w", what, err)}
 	}
@@ -75,8 +75,8 @@ func (bucketListCmd) Run(a *app) error {
 }
 
 type bucketCreateCmd struct {
-	Name  string `arg:"" help:"3 to 63 lower-case letters, digits, hyphens and dots."`
-	Owner string `placeholder:"KEY" help:"The key that may do everything in it. By default the only key."`
+	Name  string `arg:"" help:"Bucket name: 3 to 63 lowercase letters, digits, hyphens and dots."`
+	Owner string `placeholder:"KEY" help:"Access key that owns the bucket (default: the only key)."`
 }
 
 // Run creates a bucket.
@@ -89,7 +89,7 @@ func (c bucketCreateCmd) Run(a *app) error {
 }
 
 type bucketDeleteCmd struct {
-	Name string `arg:"" help:"An empty bucket."`
+	Name string `arg:"" help:"Bucket name. The bucket must be empty."`
 }
 
 // Run deletes a bucket.
@@ -101,7 +101,7 @@ func (c bucketDeleteCmd) Run(a *app) error {
 }
 
 type bucketInfoCmd struct {
-	Name string `arg:""`
+	Name string `arg:"" help:"Bucket name."`
 }
 
 // Run shows a bucket.
@@ -123,21 +123,21 @@ func (a *app) bucket(b admin.Bucket) {
 		a.printf("import   missing objects are read from %s/%s\n", s.Endpoint, s.Bucket)
 	}
 	if b.CopyTo != nil {
-		a.printf("copied   to %s/%s, see granary bucket replicate %s\n", b.CopyTo.Endpoint, b.CopyTo.Bucket,
+		a.printf("replica  %s/%s, see granary bucket replicate %s\n", b.CopyTo.Endpoint, b.CopyTo.Bucket,
 			b.Name)
 	}
 	a.printf("\n")
-	t := a.table("KEY", "MAY")
+	t := a.table("KEY", "PERMISSIONS")
 	for _, g := range b.Grants {
 		t.row(g.Key, permissions(g))
 	}
-	t.end("no key may use it; see granary bucket allow")
+	t.end("no key has access; see granary bucket allow")
 	if len(b.Policy) > 0 {
-		public := "nothing in it is public"
+		public := "grants no public access"
 		if b.Public {
-			public = "it is PUBLIC"
+			public = "grants PUBLIC access"
 		}
-		a.printf("\nIt has a policy, by which %s: granary bucket policy %s\n", public, b.Name)
+		a.printf("\nThe bucket policy %s; see granary bucket policy %s\n", public, b.Name)
 	}
 	if len(b.Rules) > 0 {
 		a.printf("\n")
@@ -156,14 +156,14 @@ func permissions(g admin.Grant) string {
 		}
 	}
 	if len(list) == 0 {
-		return "nothing"
+		return "none"
 	}
 	return strings.Join(list, ", ")
 }
 
 type bucketConsistencyCmd struct {
-	Name  string `arg:"" help:"The bucket."`
-	Level string `arg:"" enum:"read-after-write,monotonic,eventual" help:"Consistency of reads: ${enum}."`
+	Name  string `arg:"" help:"Bucket name."`
+	Level string `arg:"" enum:"read-after-write,monotonic,eventual" help:"Consistency level: ${enum}."`
 }
 
 // Run sets the level.
@@ -178,12 +178,12 @@ func (c bucketConsistencyCmd) Run(a *app) error {
 
 // grantFlags name a key and permissions.
 type grantFlags struct {
-	Name   string `arg:"" help:"The bucket."`
-	Key    string `required:"" placeholder:"KEY" help:"The access key's id or name."`
+	Name   string `arg:"" help:"Bucket name."`
+	Key    string `required:"" placeholder:"KEY" help:"Access key ID or name."`
 	Read   bool   `help:"Get and list objects."`
 	Write  bool   `help:"Put and delete objects."`
-	Owner  bool   `help:"Delete the bucket and change who may use it."`
-	Prefix string `placeholder:"FOLDER/" help:"Only objects with this key prefix, by the bucket's policy."`
+	Owner  bool   `help:"Delete the bucket and change its permissions."`
+	Prefix string `placeholder:"PREFIX" help:"Limit to this key prefix, using the bucket policy."`
 }
 
 func (g grantFlags) run(a *app, what string) error {
@@ -209,8 +209,8 @@ type bucketDenyCmd struct{ grantFlags }
 func (c bucketDenyCmd) Run(a *app) error { return c.run(a, "deny") }
 
 type bucketCORSCmd struct {
-	Name   string `arg:"" help:"The bucket."`
-	Set    string `xor:"change" placeholder:"FILE" help:"Set the rules from a file of put-bucket-cors."`
+	Name   string `arg:"" help:"Bucket name."`
+	Set    string `xor:"change" placeholder:"FILE" help:"Set the rules from a put-bucket-cors JSON file."`
 	Delete bool   `xor:"change" help:"Delete the rules."`
 }
 
@@ -249,8 +249,8 @@ func (c bucketCORSCmd) Run(a *app) error {
 }
 
 type bucketLifecycleCmd struct {
-	Name   string `arg:"" help:"The bucket."`
-	DryRun bool   `help:"Say what the rules would delete today."`
+	Name   string `arg:"" help:"Bucket name."`
+	DryRun bool   `help:"Show how much the rules would expire today."`
 }
 
 // Run shows the lifecycle rules, or what they would delete.
@@ -263,7 +263,7 @@ func (c bucketLifecycleCmd) Run(a *app) error {
 		return err
 	}
 	return a.print(append(lifecycle.Rules{}, b.Lifecycle...), func() {
-		t := a.table("RULE", "OBJECTS", "WHAT HAPPENS")
+		t := a.table("RULE", "OBJECTS", "ACTION")
 		for _, r := range b.Lifecycle {
 			does := r.String()
 			if r.Disabled {
@@ -271,8 +271,8 @@ func (c bucketLifecycleCmd) Run(a *app) error {
 			}
 			t.row(r.ID, r.Filter.String(), does)
 		}
-		t.end("no lifecycle rules; set them by PutBucketLifecycleConfiguration of S3")
-		a.printf("\nUploads without a rule are aborted %d days after their last part.\n",
+		t.end("no lifecycle rules; set them with S3's PutBucketLifecycleConfiguration")
+		a.printf("\nMultipart uploads that match no rule are aborted %d days after their last part.\n",
 			lifecycle.UploadDays)
 	})
 }
@@ -292,18 +292,18 @@ func (c bucketLifecycleCmd) preview(a *app) error {
 		}
 	}
 	return a.print(all, func() {
-		t := a.table("WOULD GO TODAY", "HOW MUCH")
+		t := a.table("WOULD EXPIRE TODAY", "AMOUNT")
 		t.row("objects", strconv.FormatInt(all.Objects, 10))
-		t.row("replaced versions and delete markers", strconv.FormatInt(all.Versions, 10))
-		t.row("abandoned uploads", strconv.FormatInt(all.Uploads, 10))
-		t.row("space that comes back", approx(all.Bytes))
+		t.row("noncurrent versions and delete markers", strconv.FormatInt(all.Versions, 10))
+		t.row("incomplete multipart uploads", strconv.FormatInt(all.Uploads, 10))
+		t.row("space freed", approx(all.Bytes))
 		t.end("")
 	})
 }
 
 // rules prints the CORS rules of a bucket.
 func (a *app) rules(b admin.Bucket) {
-	t := a.table("ORIGINS", "METHODS", "HEADERS", "EXPOSED", "SECONDS")
+	t := a.table("ORIGINS", "METHODS", "HEADERS", "EXPOSED", "MAX AGE (S)")
 	for _, r := range b.Rules {
 		age := "-"
 		if r.MaxAge != nil {
@@ -311,7 +311,7 @@ func (a *app) rules(b admin.Bucket) {
 		}
 		t.row(some(r.Origins), some(r.Methods), some(r.Headers), some(r.Expose), age)
 	}
-	t.end("pages of other origins may not use it; see granary bucket cors --help")
+	t.end("no CORS rules: cross-origin requests are not allowed; see granary bucket cors --help")
 }
 
 func some(list []string) string { return cmp.Or(strings.Join(list, ","), "-") }
@@ -325,7 +325,7 @@ func (keyListCmd) Run(a *app) error {
 		return err
 	}
 	return a.print(list, func() {
-		t := a.table("KEY", "NAME", "CREATED", "EXPIRES", "MAY CREATE BUCKETS")
+		t := a.table("KEY", "NAME", "CREATED", "EXPIRES", "CAN CREATE BUCKETS")
 		for _, k := range list {
 			t.row(k.ID, k.Name, day(k.Created), end(k.Expires), yes(k.CreateBuckets))
 		}
@@ -335,11 +335,11 @@ func (keyListCmd) Run(a *app) error {
 
 type keyCreateCmd struct {
 	Name          string `arg:"" optional:"" help:"Display name."`
-	CreateBuckets bool   `help:"Let the key create buckets."`
-	Expires       span   `placeholder:"TIME" help:"How long it is valid: 90d, 12h (for ever)."`
-	ShowSecret    bool   `help:"Print the secret with --json too."`
+	CreateBuckets bool   `help:"Allow the key to create buckets."`
+	Expires       span   `placeholder:"TIME" help:"Lifetime, such as 90d or 12h (default: unlimited)."`
+	ShowSecret    bool   `help:"Include the secret in --json output."`
 
-	EnableObjectLock bool `help:"Let the key enable object lock in a bucket."`
+	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
 }
 
 // Run creates an access key.
@@ -355,22 +355,21 @@ func (c keyCreateCmd) Run(a *app) error {
 		shown.Secret = ""
 	}
 	return a.print(shown, func() {
-		a.printf("key id   %s\nsecret   %s\n\nKeep the secret; granary key info %s --show-secret shows "+
-			"it again.\n",
+		a.printf("key id   %s\nsecret   %s\n\nTo show the secret again: granary key info %s --show-secret\n",
 			k.ID, k.Secret, k.ID)
 		if !k.CreateBuckets {
-			a.printf("Let it use a bucket: granary bucket allow BUCKET --key %s --read --write\n", k.ID)
+			a.printf("To grant access to a bucket: granary bucket allow BUCKET --key %s --read --write\n", k.ID)
 		}
 	})
 }
 
 type keyImportCmd struct {
-	ID            string `arg:"" help:"The key's id. Its secret is read from standard input."`
+	ID            string `arg:"" help:"Access key ID. The secret is read from standard input."`
 	Name          string `placeholder:"NAME" help:"Display name."`
-	CreateBuckets bool   `help:"Let the key create buckets."`
-	Expires       span   `placeholder:"TIME" help:"End the key after this time; default: keep its end."`
+	CreateBuckets bool   `help:"Allow the key to create buckets."`
+	Expires       span   `placeholder:"TIME" help:"Lifetime, such as 90d (default: keep the current expiry)."`
 
-	EnableObjectLock bool `help:"Let the key enable object lock in a bucket."`
+	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
 }
 
 // Run imports an access key.
@@ -389,9 +388,9 @@ func (c keyImportCmd) Run(a *app) error {
 }
 
 type keyRotateCmd struct {
-	ID         string `arg:""`
-	Overlap    span   `default:"24h" help:"How long the present secret stays valid (${default})."`
-	ShowSecret bool   `help:"Print the new secret with --json too."`
+	ID         string `arg:"" help:"Access key ID or name."`
+	Overlap    span   `default:"24h" help:"How long the old secret remains valid (default: ${default})."`
+	ShowSecret bool   `help:"Include the new secret in --json output."`
 }
 
 // Run gives an access key a new secret.
@@ -408,16 +407,15 @@ func (c keyRotateCmd) Run(a *app) error {
 	return a.print(shown, func() {
 		a.printf("key id   %s\nsecret   %s\n\n", k.ID, k.Secret)
 		if k.FormerSecretUntil.IsZero() {
-			a.printf("The former secret has ended.\n")
+			a.printf("The old secret is no longer valid.\n")
 			return
 		}
-		a.printf("The former secret ends at %s UTC: give the new one to all programs before.\n",
-			day(k.FormerSecretUntil))
+		a.printf("The old secret expires at %s UTC. Update all clients before then.\n", day(k.FormerSecretUntil))
 	})
 }
 
 type keyDeleteCmd struct {
-	ID string `arg:""`
+	ID string `arg:"" help:"Access key ID or name."`
 }
 
 // Run revokes an access key.
@@ -425,11 +423,11 @@ func (c keyDeleteCmd) Run(a *app) error {
 	if err := a.ask("DELETE", keyPath(c.ID), nil, nil); err != nil {
 		return err
 	}
-	return a.print(admin.Done{}, func() { a.printf("revoked key %s, and removed its permissions\n", c.ID) })
+	return a.print(admin.Done{}, func() { a.printf("revoked key %s and removed its permissions\n", c.ID) })
 }
 
 type keyInfoCmd struct {
-	ID         string `arg:""`
+	ID         string `arg:"" help:"Access key ID or name."`
 	ShowSecret bool   `help:"Print the secret."`
 }
 
@@ -447,10 +445,10 @@ func (c keyInfoCmd) Run(a *app) error {
 		a.printf("key id          %s\nname            %s\ncreated         %s\nexpires         %s\n"+
 			"create buckets  %s\n", k.ID, k.Name, day(k.Created), end(k.Expires), yes(k.CreateBuckets))
 		if k.EnableObjectLock {
-			a.printf("object lock     may enable it\n")
+			a.printf("object lock     can enable\n")
 		}
 		if !k.FormerSecretUntil.IsZero() {
-			a.printf("former secret   until %s\n", day(k.FormerSecretUntil))
+			a.printf("old secret      valid until %s\n", day(k.FormerSecretUntil))
 		}
 		if k.Secret != "" {
 			a.printf("secret          %s\n", k.Secret)
@@ -461,7 +459,7 @@ func (c keyInfoCmd) Run(a *app) error {
 		}
 		a.printf("buckets         %s\n", buckets)
 		if k.QuotaBytes > 0 {
-			a.printf("quota           %s for all buckets that it owns\n", approx(k.QuotaBytes))
+			a.printf("quota           %s in total for the buckets it owns\n", approx(k.QuotaBytes))
 		}
 	})
 }
@@ -476,9 +474,8 @@ func (inviteCmd) Run(a *app) error {
 	}
 	return a.print(t, func() {
 		a.onlyHere(t.Address)
-		a.printf("It works once, until %s; the new machine must reach %s. There run:\n\n  granary join "+
-			"%s --zone ZONE\n",
-			t.Expires.Format("15:04 MST"), t.Address, t.Token)
+		a.printf("The token can be used once, until %s. The new machine must be able to reach %s. On it, run:\n\n"+
+			"  granary join %s --zone ZONE\n", t.Expires.Format("15:04 MST"), t.Address, t.Token)
 	})
 }
 
@@ -492,10 +489,10 @@ func (c configCheckCmd) Run(a *app) error {
 	}
 	return a.print(map[string]any{"ok": true, "file": loaded.File}, func() {
 		if loaded.File == "" {
-			a.printf("the configuration is good (no file; defaults, environment and flags)\n")
+			a.printf("the configuration is valid (no file; from defaults, environment and flags)\n")
 			return
 		}
-		a.printf("%s is good\n", loaded.File)
+		a.printf("%s is valid\n", loaded.File)
 	})
 }
 

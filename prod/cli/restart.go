@@ -14,8 +14,8 @@ import (
 )
 
 type nodeRestartCmd struct {
-	Rolling bool          `help:"All nodes, one after the other. Without: the node here."`
-	Wait    time.Duration `default:"10m" help:"The longest wait for each node to stop and be back."`
+	Rolling bool          `help:"Restart all nodes, one at a time (default: only this node)."`
+	Wait    time.Duration `default:"10m" help:"Timeout for each node to restart (default: ${default})."`
 }
 
 // Run restarts nodes, each when it may stop. It ends at the first that does not come back.
@@ -32,7 +32,7 @@ func (c nodeRestartCmd) Run(a *app) error {
 		}
 	}
 	if len(todo) == 0 {
-		return errors.New("this node belongs to no cluster: stop it and start it again")
+		return errors.New("this node is not in a cluster: stop and start it manually")
 	}
 	for i, n := range todo {
 		name := cmp.Or(n.Name, short(n.ID))
@@ -40,7 +40,7 @@ func (c nodeRestartCmd) Run(a *app) error {
 			return fmt.Errorf("%d of %d nodes were restarted; %s: %w", i, len(todo), name, err)
 		}
 		if !a.JSON {
-			a.printf("%s has restarted (%d of %d)\n", name, i+1, len(todo))
+			a.printf("restarted %s (%d of %d)\n", name, i+1, len(todo))
 		}
 	}
 	return a.print(admin.Done{}, func() {})
@@ -75,7 +75,7 @@ func (a *app) awaitStart(id string, after uint64, end time.Time) (uint64, error)
 			}
 		}
 		if a.ctx.Err() != nil || time.Now().After(end) {
-			return 0, errors.Join(errors.New("it is not up: see its log, and granary status"), err)
+			return 0, errors.Join(errors.New("the node is offline or not ready: see its log and granary status"), err)
 		}
 	}
 }
@@ -101,5 +101,5 @@ func (a *app) serve(d *daemon.Daemon, s settings) error {
 	if err = cmp.Or(err, unknown); err == nil {
 		err = syscall.Exec(program, args, a.Env)
 	}
-	return fmt.Errorf("the node has stopped, and %s cannot be started: %w", program, err)
+	return fmt.Errorf("the node stopped, but %s could not be started: %w", program, err)
 }

@@ -41,18 +41,18 @@ func TestRollingRestart(t *testing.T) {
 	rolling := run(t, dir, "node", "restart", "--rolling", "--data", "a")
 	rolling.await(`1 of 3`)
 	rolling.await(`2 of 3`)
-	if code, text := rolling.exit(); code != 0 || !strings.Contains(text, "a has restarted (3 of 3)") {
+	if code, text := rolling.exit(); code != 0 || !strings.Contains(text, "restarted a (3 of 3)") {
 		t.Fatalf("exit %d: %s", code, text)
 	}
 	for _, p := range all {
-		p.await(`granary \S+ runs on`)
+		p.await(`granary \S+ is running in`)
 	}
-	ok("yes", "node", "stop-check", "--dry-run", "--wait", waitMax.String())
+	ok("safe to stop", "node", "stop-check", "--dry-run", "--wait", waitMax.String())
 	report := ok(`(?s).*`, "verify", "--full", "--wait", "--json")[0]
 	if err := os.WriteFile(filepath.Join(dir, "report"), []byte(report), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ok(`(?s)1 with 3 copies in 3 sites.*signature matches`, "verify", "--check", "report")
+	ok(`(?s)1 with 3 copies in 3 zones.*signature is valid`, "verify", "--check", "report")
 }
 
 func TestInitAsksForSites(t *testing.T) {
@@ -63,7 +63,7 @@ func TestInitAsksForSites(t *testing.T) {
 		if err != nil {
 			zones = -1
 		}
-		if zones != want || strings.Contains(said.String(), "can stop the cluster") != (want == 0) {
+		if zones != want || strings.Contains(said.String(), "can make the cluster unavailable") != (want == 0) {
 			t.Errorf("%q: %d zones, %v, want %d: %s", typed, zones, err, want, &said)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 type restoreCmd struct {
-	Snapshot string `arg:"" optional:"" help:"Name of a snapshot; without one, they are listed."`
+	Snapshot string `arg:"" optional:"" help:"Snapshot to restore. Omit it to list the snapshots."`
 }
 
 // snapshotLine is a snapshot as JSON.
@@ -31,14 +31,14 @@ func (c restoreCmd) Run(a *app) error {
 	}
 	out := map[string]any{"snapshot": done.Snapshot.Name, "replaced": done.Replaced, "blocks_gone": done.Gone}
 	return a.print(out, func() {
-		a.printf("%s has the metadata of %s again.\n", folder,
+		a.printf("Restored the metadata in %s from the snapshot of %s.\n", folder,
 			done.Snapshot.Time.Format("2006-01-02 15:04:05 MST"))
 		if done.Replaced != "" {
-			a.printf("The metadata from before is kept in %s; remove the file when you do not need it.\n",
+			a.printf("The previous metadata is saved in %s; delete the file when you no longer need it.\n",
 				done.Replaced)
 		}
 		if done.Gone > 0 {
-			a.printf("%s of that time are gone from the disk; other nodes have them.\n",
+			a.printf("The disk no longer holds %s referenced by the snapshot; other nodes have them.\n",
 				plural(done.Gone, "block"))
 		}
 	})

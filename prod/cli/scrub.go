@@ -13,7 +13,7 @@ func (scrubStartCmd) Run(a *app) error {
 		return err
 	}
 	return a.print(s, func() {
-		a.printf("the scrub begins; see granary scrub status and granary job list\n")
+		a.printf("scrub started; see granary scrub status and granary job list\n")
 	})
 }
 
@@ -31,28 +31,28 @@ func (scrubStatusCmd) Run(a *app) error {
 func (a *app) scrubs(s admin.Scrubs) {
 	switch {
 	case s.Now == nil && s.Last == nil:
-		a.printf("no scrub of this node yet: one begins every 14 days, or by granary scrub start\n")
+		a.printf("this node has not been scrubbed yet: a scrub runs every 14 days, or with granary scrub start\n")
 	case s.Now == nil:
-		a.scrubPass("the last scrub", s.Last)
+		a.scrubPass("last scrub", s.Last)
 	case s.Now.Names:
-		a.scrubPass("names compared after disks changed", s.Now)
+		a.scrubPass("file name check after a disk change", s.Now)
 		if s.Last != nil {
 			a.printf("\n")
-			a.scrubPass("the last scrub", s.Last)
+			a.scrubPass("last scrub", s.Last)
 		}
 	default:
-		a.scrubPass("the scrub", s.Now)
+		a.scrubPass("current scrub", s.Now)
 	}
 }
 
 func (a *app) scrubPass(what string, p *admin.ScrubPass) {
-	state := "goes on: see granary job list"
+	state := "in progress: see granary job list"
 	if p.Ended != nil {
-		state = "ended " + day(*p.Ended)
+		state = "finished " + day(*p.Ended)
 	}
-	a.printf("%s: began %s, %s\n", what, day(p.Began), state)
-	a.printf("missing  %d\nhealed   %d\n\n", p.Missing, p.Healed)
-	t := a.table("DISK", "CHECKED", "READ", "BAD", "UNKNOWN", "REMOVED", "ADOPTED", "MOVED", "STATE")
+	a.printf("%s: started %s, %s\n", what, day(p.Began), state)
+	a.printf("missing  %d\nrepaired %d\n\n", p.Missing, p.Healed)
+	t := a.table("DISK", "CHECKED", "READ", "CORRUPT", "UNKNOWN", "REMOVED", "ADOPTED", "MOVED", "STATE")
 	for _, d := range p.Disks {
 		state := "ok"
 		if d.Failed != "" {
@@ -60,5 +60,5 @@ func (a *app) scrubPass(what string, p *admin.ScrubPass) {
 		}
 		t.row(d.Name, d.Checked, approx(d.Bytes), d.Bad, d.Unknown, d.Removed, d.Adopted, d.Moved, state)
 	}
-	t.end("no disk")
+	t.end("no disks")
 }

@@ -21,7 +21,7 @@ import (
 )
 
 type serverCmd struct {
-	Dev bool `help:"A store to try things out: one node for this machine, with a key and a bucket."`
+	Dev bool `help:"Run a single-node development store with a ready-made access key and bucket."`
 	settings
 }
 
@@ -48,9 +48,9 @@ func (c serverCmd) Run(a *app) error {
 	if err := socketClient(d.Data()).call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
 		return errors.Join(err, d.StopNow())
 	}
-	a.printf("granary %s runs on %s: S3 at %s\n", s.Version, d.Data(), s.S3.Endpoint)
+	a.printf("granary %s is running in %s: S3 at %s\n", s.Version, d.Data(), s.S3.Endpoint)
 	if !s.Ready {
-		a.printf("S3 is not served yet: %s\n", s.Missing)
+		a.printf("S3 is not ready yet: %s\n", s.Missing)
 	}
 	if err := a.tellSystemd(); err != nil {
 		return errors.Join(err, d.StopNow())
@@ -70,7 +70,7 @@ func (a *app) tellSystemd() error {
 		err = errors.Join(err, c.Close())
 	}
 	if err != nil {
-		return fmt.Errorf("tell systemd at %s that the node has started: %w", socket, err)
+		return fmt.Errorf("notify systemd at %s that the node has started: %w", socket, err)
 	}
 	return nil
 }
@@ -148,21 +148,21 @@ func (a *app) welcome(d *daemon.Daemon, c config.Config) {
 	if filepath.Clean(c.Data.Folder) != config.DefaultFolder {
 		data = " --data " + shellWord(c.Data.Folder)
 	}
-	a.printf(`granary is ready: a store to try things out, in %s
+	a.printf(`granary is ready: a development store in %s
 
   endpoint   %s
   key id     %s
   region     %s
   bucket     %s
   k2v        %s
-  web sites  %s
+  websites   %s
 %s  console    %s prints a link
 
-In another shell, for the aws CLI and SDKs (this sets the secret too):
+To configure the AWS CLI and SDKs, including the secret key, run in another shell:
 
   eval "$(%s)"
 
-Ctrl-C stops it; the data stays.
+Press Ctrl-C to stop the server. The data is kept.
 `, c.Data.Folder, d.S3URL(), d.Dev().KeyID, c.S3.Region, daemon.DevBucket, d.K2VURL(), d.WebURL(),
 		demoMail(d), a.program()+" console"+data, a.program()+" env"+data)
 }
@@ -178,19 +178,19 @@ func demoMail(d *daemon.Daemon) string {
 }
 
 type initCmd struct {
-	Replicas int  `default:"3" help:"Copies of each object, on different nodes (${default})."`
+	Replicas int  `default:"3" help:"Replicas of each object, on distinct nodes (default: ${default})."`
 	Zones    int  `xor:"zones,from" aliases:"sites" placeholder:"N" help:"Number of zones that the nodes will span."`
-	MinZones int  `xor:"zones" placeholder:"N" help:"Fewest zones of the copies (as many as exist)."`
-	Gateway  bool `help:"This node stores nothing."`
+	MinZones int  `xor:"zones" placeholder:"N" help:"Minimum zones per object (default: as many as possible)."`
+	Gateway  bool `help:"Make this node a gateway, which stores no data."`
 	// From may also go on with a cluster that was founded with it.
-	From string `xor:"from" placeholder:"FILE" help:"Begin with the keys, buckets and layout of a backup."`
+	From string `xor:"from" placeholder:"FILE" help:"Restore keys, buckets and layout parameters from a backup."`
 	settings
 }
 
 // Run creates a cluster.
 func (c initCmd) Run(a *app) error {
 	if c.Replicas < 1 {
-		return usageError{fmt.Errorf("--replicas %d: want at least 1; 3 survive the loss of a node",
+		return usageError{fmt.Errorf("--replicas %d: must be at least 1; use 3 to survive the loss of a node",
 			c.Replicas)}
 	}
 	loaded, err := a.load(c.settings)
@@ -219,7 +219,7 @@ func (c initCmd) Run(a *app) error {
 		if err = server.call(a.ctx, "POST", "/v1/init", in, &s); err != nil {
 			return s, err
 		}
-		s = a.greet(server, s, "Created a cluster with %s. This node is its first.\n",
+		s = a.greet(server, s, "Created a cluster with %s and this machine as its first node.\n",
 			plural(c.Replicas, "replica"))
 		missing := c.Replicas
 		if !c.Gateway {
@@ -239,8 +239,8 @@ func (a *app) invite(server *client, s admin.Status, missing int) error {
 		return nil
 	}
 	a.onlyHere(s.Node.PeersAddress)
-	a.printf("\n%s needed. Run one of these on each, with the name of its site.\nEach token works once, "+
-		"within an hour:\n\n", plural(missing, "more machine"))
+	a.printf("\n%s needed. On each, run one of these commands, replacing ZONE with its zone (a site, home or rack).\n"+
+		"Each token can be used once, within an hour:\n\n", plural(missing, "more machine"))
 	for range missing {
 		var t admin.JoinToken
 		if err := server.call(a.ctx, "POST", "/v1/nodes", nil, &t); err != nil {
@@ -248,25 +248,25 @@ func (a *app) invite(server *client, s admin.Status, missing int) error {
 		}
 		a.printf("  granary join %s --zone ZONE\n", t.Token)
 	}
-	a.printf("\nMore tokens: granary node invite. They connect to %s.\n", s.Node.PeersAddress)
+	a.printf("\nNew nodes connect to %s. For more tokens, run: granary node invite\n", s.Node.PeersAddress)
 	return nil
 }
 
 // setAdvertise is how a node gets an address that other machines reach.
-const setAdvertise = `write advertise = "HOST", with the machine's name or address, under [peers] in the ` +
-	"configuration\n(granary.toml in /etc/granary, or in the data folder), and restart the node"
+const setAdvertise = `set advertise = "HOST", with the machine's name or address, under [peers] in the ` +
+	"configuration\n(granary.toml in /etc/granary, or in the data directory), and restart the node"
 
 // onlyHere warns before join tokens that name an address of loopback.
 func (a *app) onlyHere(address string) {
 	if config.IsLoopback(address) {
-		a.printf("\nWarning: other machines cannot join, since this node's address is %s. To let them in,\n"+
-			"%s.\nThen issue new tokens by granary node invite.\n", address, setAdvertise)
+		a.printf("\nWarning: other machines cannot join, because this node's address is %s. To fix this,\n%s.\n"+
+			"Then issue new tokens with granary node invite.\n", address, setAdvertise)
 	}
 }
 
 type joinCmd struct {
-	Token   string `arg:"" optional:"" help:"Join token. Or -: GRANARY_JOIN_TOKEN, or standard input."`
-	Gateway bool   `help:"This node stores nothing."`
+	Token   string `arg:"" optional:"" help:"Join token. If omitted or -: GRANARY_JOIN_TOKEN or standard input."`
+	Gateway bool   `help:"Make this node a gateway, which stores no data."`
 	settings
 }
 
@@ -292,19 +292,19 @@ func (c joinCmd) Run(a *app) error {
 		}
 		own, local := s.Node.PeersAddress, config.IsLoopback(token.Addr)
 		if s.Cluster == nil && config.IsLoopback(own) && !local {
-			return s, fmt.Errorf("the members could not reach this node, whose address is %s:\n%s.\nThen "+
-				"join again; the token was not used", own, setAdvertise)
+			return s, fmt.Errorf("other nodes cannot reach this node at its address %s:\n%s.\n"+
+				"Then join again; the token was not used", own, setAdvertise)
 		}
 		o.Gateway = c.Gateway
 		err = server.call(a.ctx, "POST", "/v1/join", admin.Join{Token: word, Offer: o}, &s)
 		if err != nil && local && s.Cluster == nil {
-			err = fmt.Errorf("%w\nThe token names %s, which is this machine. If another one has issued it, "+
-				"go there,\n%s", err, token.Addr, setAdvertise)
+			err = fmt.Errorf("%w\nThe token points to %s, which is this machine. If another machine issued it, then "+
+				"on that machine\n%s", err, token.Addr, setAdvertise)
 		}
 		if err != nil {
 			return s, err
 		}
-		return a.greet(server, s, "Joined the cluster through %s; it has %s now.\n", token.Addr,
+		return a.greet(server, s, "Joined the cluster through %s; it now has %s.\n", token.Addr,
 			plural(len(s.Nodes), "node")), nil
 	})
 }
@@ -318,7 +318,7 @@ func (a *app) member(s settings, token *membership.Token,
 		return err
 	}
 	if s.Zone != nil && *s.Zone == "ZONE" {
-		return usageError{errors.New("--zone ZONE: write the name of this machine's site in place of ZONE")}
+		return usageError{errors.New("--zone ZONE: replace ZONE with the name of this machine's zone")}
 	}
 	server := socketClient(loaded.Config.Data.Folder)
 	var now admin.Status
@@ -341,8 +341,8 @@ func (a *app) member(s settings, token *membership.Token,
 		return err
 	}
 	if loaded.Config.Node.Zone == "" {
-		return usageError{errors.New("no zone given: name the failure domain of this node, such as its " +
-			"site, by --zone ZONE")}
+		return usageError{errors.New("missing --zone: specify this node's failure domain, such as a site, " +
+			"home or rack")}
 	}
 	if token != nil && loaded.Config.Peers == (config.Peers{}) {
 		if s.Advertise = a.advertise(token.Addr); s.Advertise != nil {
@@ -369,7 +369,7 @@ func (a *app) member(s settings, token *membership.Token,
 		return errors.Join(err, d.StopNow())
 	}
 	if !a.JSON {
-		a.printf("This process is the node, and serves until it is stopped. Later: %s server%s\n",
+		a.printf("This process is the node and runs until it is stopped. To start it again: %s server%s\n",
 			a.program(), a.dataFlag())
 	}
 	return a.serve(d, s)
@@ -401,8 +401,7 @@ func (a *app) advertise(peer string) *string {
 		return nil
 	}
 	addr := net.JoinHostPort(host, config.PeersPort)
-	fmt.Fprintf(a.Err, "other nodes will dial this one at %s; set --advertise HOST if that is "+
-		"wrong\n", addr)
+	fmt.Fprintf(a.Err, "other nodes will connect to this node at %s; use --advertise HOST to override\n", addr)
 	return &addr
 }
 
@@ -428,8 +427,8 @@ func (s settings) onlyOffer() error {
 	if len(names) == 0 {
 		return nil
 	}
-	return usageError{fmt.Errorf("a server runs on this data folder already, and %s cannot change it:"+
-		" stop it first, or leave the flags out", strings.Join(names, ", "))}
+	return usageError{fmt.Errorf("a server is already running in this data directory, and %s cannot change its "+
+		"settings: stop it first, or omit the flags", strings.Join(names, ", "))}
 }
 
 // keep saves the settings in the data folder, unless a configuration file exists.
@@ -439,13 +438,13 @@ func (a *app) keep(loaded *config.Loaded) error {
 		return nil
 	}
 	path := filepath.Join(loaded.Config.Data.Folder, config.FileName)
-	text = "# Written when the node joined its cluster. All keys: granary config example.\n\n" + text
+	text = "# Written when the node joined its cluster. For all settings, run: granary config example\n\n" + text
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("keep the configuration: %w", err)
+		return fmt.Errorf("save the configuration: %w", err)
 	}
 	_, err = f.WriteString(text)
 	return errors.Join(err, f.Sync(), f.Close())
@@ -506,28 +505,28 @@ func (a *app) joined(s admin.Status) error {
 		a.printf("\n")
 		switch {
 		case s.Ready && a.fromDev:
-			a.printf("S3 is served at %s. The data has one copy until two more nodes have joined.\n",
+			a.printf("S3 is available at %s. The data has one replica until two more nodes have joined.\n",
 				s.S3.Endpoint)
 			return
 		case s.Ready && grows(s):
-			a.printf("S3 is served at %s. %s\n", s.S3.Endpoint, growth(s.Cluster))
+			a.printf("S3 is available at %s. %s\n", s.S3.Endpoint, growth(s.Cluster))
 			return
 		case s.Ready && waits:
-			a.printf("S3 is served at %s. This node stores nothing yet. Next: granary layout plan shows "+
-				"what it would take over, and granary layout apply does it\n", s.S3.Endpoint)
+			a.printf("S3 is available at %s. This node stores no data yet. Next: granary layout plan previews "+
+				"its share, and granary layout apply assigns it\n", s.S3.Endpoint)
 			return
 		case slices.ContainsFunc(s.Nodes, func(n admin.Node) bool { return n.Self && n.Syncing }) && inUse:
-			a.printf("This node copies its data from the others. Next: granary status shows how far it is\n")
+			a.printf("This node is syncing its data from the other nodes. Next: granary status shows the progress\n")
 			return
 		case s.Ready && inUse:
-			a.printf("S3 is served at %s\n", s.S3.Endpoint)
+			a.printf("S3 is available at %s\n", s.S3.Endpoint)
 			return
 		case s.Ready:
-			a.printf("The cluster is complete: S3 is served at %s. Next: granary key create NAME\n",
+			a.printf("The cluster is complete: S3 is available at %s. Next: granary key create NAME\n",
 				s.S3.Endpoint)
 			return
 		}
-		a.printf("The cluster starts by itself once it is complete. Now: %s\n", s.Missing)
+		a.printf("The cluster starts automatically once enough nodes have joined. Status: %s\n", s.Missing)
 	})
 }
 
@@ -542,9 +541,8 @@ func (envCmd) Run(a *app) error {
 	data := loaded.Config.Data.Folder
 	c, err := daemon.LoadDev(data)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("there is no --dev store in %s: start one with granary server --dev, or name "+
-			"its folder by --data",
-			data)
+		return fmt.Errorf("no --dev store in %s: start one with granary server --dev, or select its "+
+			"directory with --data", data)
 	}
 	if err != nil {
 		return err

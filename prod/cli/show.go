@@ -70,7 +70,7 @@ func short(id string) string { return id[:min(len(id), 8)] }
 func approx[N int64 | uint64](n N) string { return config.Size(n).Approx() }
 
 type statusCmd struct {
-	Ready bool `help:"Fail unless S3 is served: for probes."`
+	Ready bool `help:"Exit with an error unless S3 is ready, for readiness probes."`
 }
 
 // Run shows the node and its cluster.
@@ -80,7 +80,7 @@ func (c statusCmd) Run(a *app) error {
 		return err
 	}
 	if c.Ready && !s.Ready {
-		return fmt.Errorf("S3 is not served: %s", s.Missing)
+		return fmt.Errorf("S3 is not ready: %s", s.Missing)
 	}
 	return a.print(s, func() { a.status(s) })
 }
@@ -96,7 +96,7 @@ func (a *app) survival(s *admin.Survival) {
 		if n > bucketsShown {
 			names += fmt.Sprintf(" and %d others", n-bucketsShown)
 		}
-		a.printf("         stopped in these buckets, and for some large objects elsewhere: %s\n", names)
+		a.printf("         unavailable in these buckets, and for some large objects in others: %s\n", names)
 	}
 }
 
@@ -134,7 +134,7 @@ func (a *app) status(s admin.Status) {
 	a.printf("storage  metadata %s, disk %s free of %s%s\n", approx(s.Storage.MetadataBytes),
 		approx(s.Storage.DiskFree), approx(s.Storage.DiskTotal), encrypted)
 	if n := s.Storage.GarbageBytes; n > 0 {
-		a.printf("         %s of replaced and deleted objects will be freed\n", approx(n))
+		a.printf("         %s of overwritten and deleted objects will be freed\n", approx(n))
 	}
 	for _, d := range s.Storage.Disks {
 		a.disk(d)
@@ -168,9 +168,9 @@ func (a *app) warnings(list []string) {
 func (a *app) disk(d admin.Disk) {
 	switch {
 	case d.Error != "":
-		a.printf("  disk   %s: NOT USED: %s\n", d.Path, d.Error)
+		a.printf("  disk   %s: NOT IN USE: %s\n", d.Path, d.Error)
 	case d.Share == 0:
-		a.printf("  disk   %s: %s free of %s, being emptied\n", d.Path, approx(d.Free), approx(d.Total))
+		a.printf("  disk   %s: %s free of %s, draining\n", d.Path, approx(d.Free), approx(d.Total))
 	default:
 		a.printf("  disk   %s: %s free of %s\n", d.Path, approx(d.Free), approx(d.Total))
 	}
@@ -181,15 +181,15 @@ func (a *app) change(c *admin.LayoutChange) {
 	if c == nil {
 		return
 	}
-	a.printf("layout   migrates from version %d to %d: new replicas serve %d of %d parts, %d no longer "+
-		"use old ones\n", c.From, c.To, c.Readable, c.Parts, c.Retired)
+	a.printf("layout   migrating from version %d to %d: %d of %d parts on new replicas, %d retired from old replicas\n",
+		c.From, c.To, c.Readable, c.Parts, c.Retired)
 	for _, w := range []struct {
 		nodes []string
 		what  string
-	}{{c.Syncing, "to copy their data"}, {c.Carrying, "to transfer their Paxos registers"},
-		{c.Closing, "to fence the former layout"}} {
+	}{{c.Syncing, "to sync data"}, {c.Carrying, "to transfer Paxos registers"},
+		{c.Closing, "to fence the previous layout"}} {
 		if len(w.nodes) > 0 {
-			a.printf("         waits for %s %s\n", strings.Join(w.nodes, ", "), w.what)
+			a.printf("         waiting for %s %s\n", strings.Join(w.nodes, ", "), w.what)
 		}
 	}
 }
@@ -197,7 +197,7 @@ func (a *app) change(c *admin.LayoutChange) {
 func (a *app) nodes(list []admin.Node) {
 	t := a.table("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "ADDRESS", "STATE", "RTT", "VERSION")
 	for _, n := range list {
-		capacity, state, rtt := approx(n.Capacity), "down", ""
+		capacity, state, rtt := approx(n.Capacity), "offline", ""
 		if n.Capacity == 0 {
 			capacity = "gateway"
 		}
@@ -215,14 +215,14 @@ func (a *app) nodes(list []admin.Node) {
 		case n.Connected && n.Disks != "":
 			state = "disk " + n.Disks
 		case n.Connected:
-			state = "up"
+			state = "healthy"
 		}
 		if n.RTTMillis > 0 {
 			rtt = fmt.Sprintf("%.1f ms", n.RTTMillis)
 		}
 		t.row(short(n.ID), n.Name, n.Zone, capacity, n.Partitions, n.Address, state, rtt, n.Version)
 	}
-	t.end("no nodes: this node belongs to no cluster; see granary init and granary join")
+	t.end("no nodes: this node is not in a cluster; see granary init and granary join")
 }
 
 type nodeListCmd struct{}
@@ -237,8 +237,8 @@ func (nodeListCmd) Run(a *app) error {
 }
 
 type nodeRemoveCmd struct {
-	Node string `arg:"" help:"Id, a prefix of it, or name."`
-	Now  bool   `help:"Shut out a stolen node, though it stores data and may run."`
+	Node string `arg:"" help:"Node name, ID or ID prefix."`
+	Now  bool   `help:"Evict a stolen node immediately, even if it stores data or is still running."`
 }
 
 // Run removes a member.
@@ -250,7 +250,7 @@ func (c nodeRemoveCmd) Run(a *app) error {
 		return err
 	}
 	return a.print(admin.Done{}, func() {
-		a.printf("removed node %s: switch it off, if it runs; it can join again only with an empty folder\n",
+		a.printf("removed node %s: stop it if it is still running; it can rejoin only with an empty data directory\n",
 			c.Node)
 	})
 }
@@ -262,24 +262,24 @@ func (c nodeRemoveCmd) shutOut(a *app) error {
 		return err
 	}
 	return a.print(r, func() {
-		a.printf("shut out node %s: the others refuse its key, and its copies count as lost\n", c.Node)
+		a.printf("evicted node %s: the other nodes reject its key, and its replicas are considered lost\n", c.Node)
 		if len(r.Unheard) > 0 {
-			a.printf("NOT TOLD: %s; they trust it until they are back and hear of it\n",
+			a.printf("NOT NOTIFIED: %s; these nodes trust it until they reconnect to the cluster\n",
 				strings.Join(r.Unheard, ", "))
 		}
 		if r.Waits == "" {
-			a.printf("layout version %d has its data copied to other nodes: see granary status\n", r.Layout)
+			a.printf("layout version %d re-replicates its data to other nodes: see granary status\n", r.Layout)
 		} else {
-			a.printf("its data is not copied to other nodes yet: %s\n", r.Waits)
+			a.printf("its data is not being re-replicated yet: %s\n", r.Waits)
 		}
-		a.printf("Whoever has the node has its secrets: replace the access keys, and look for members that " +
-			"you do not know (granary key list, granary node list)\n")
+		a.printf("The node's secrets are compromised: rotate the access keys and check for unknown nodes (granary " +
+			"key list, granary node list)\n")
 	})
 }
 
 type nodeAcceptLossCmd struct {
-	Node string `arg:"" help:"Id, a prefix of it, or name."`
-	Yes  bool   `help:"Accept the loss of data that only this node holds."`
+	Node string `arg:"" help:"Node name, ID or ID prefix."`
+	Yes  bool   `help:"Confirm the loss of any data held only by this node."`
 }
 
 // Run declares the data of a node lost.
@@ -289,7 +289,7 @@ func (c nodeAcceptLossCmd) Run(a *app) error {
 		return err
 	}
 	return a.print(admin.Done{}, func() {
-		a.printf("node %s counts as lost: quorums do without it from now on\n"+
+		a.printf("node %s is marked as lost and is excluded from quorums\n"+
 			"Replace its replicas with granary layout plan and granary layout apply\n", c.Node)
 	})
 }

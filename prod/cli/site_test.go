@@ -29,7 +29,7 @@ func fill(t *testing.T, folder string, files map[string]string) {
 func TestPublish(t *testing.T) {
 	dir := t.TempDir()
 	server := run(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
-	port := server.await(`web sites +http://BUCKET\.web\.localhost:(\d+)/`)[1]
+	port := server.await(`websites +http://BUCKET\.web\.localhost:(\d+)/`)[1]
 	server.await(`eval "\$\(granary env\)"`)
 	publish := func(want string, args ...string) {
 		t.Helper()

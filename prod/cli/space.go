@@ -20,7 +20,7 @@ func (c usageCmd) Run(a *app) error {
 	}
 	return a.print(f, func() {
 		a.room(f.Space)
-		t := a.table("\nSITE", "NODE", "CAPACITY", "USED", "OTHER FILES", "FREE", "FULL", "DAYS LEFT")
+		t := a.table("\nZONE", "NODE", "CAPACITY", "USED", "OTHER FILES", "FREE", "FULL", "DAYS LEFT")
 		for _, site := range f.Sites {
 			t.fill(site.Zone, "(all)", site.Fill)
 			for _, n := range f.Nodes {
@@ -45,7 +45,8 @@ func (a *app) room(s *health.Space) {
 	if s.Estimated {
 		about = "about "
 	}
-	a.printf("room for %s%s more, of %s; node %s limits it", about, approx(s.Room), approx(s.Usable), s.Limit)
+	a.printf("free space for %s%s of objects, out of %s; limited by node %s",
+		about, approx(s.Room), approx(s.Usable), s.Limit)
 	if s.Days > 0 && s.Room > 0 {
 		a.printf("; full within %s", plural(s.Days, "day"))
 	}
@@ -55,7 +56,7 @@ func (a *app) room(s *health.Space) {
 // fill adds the row of a site or a node.
 func (t *table) fill(site, node string, f health.Fill) {
 	if f.Unknown {
-		t.row(site, node, approx(f.Capacity), "not known", "", "", "", "")
+		t.row(site, node, approx(f.Capacity), "unknown", "", "", "", "")
 		return
 	}
 	days := ""
@@ -68,14 +69,14 @@ func (t *table) fill(site, node string, f health.Fill) {
 
 // shares prints buckets or access keys.
 func (c usageCmd) shares(a *app, head string, list []admin.Share) {
-	t, shown := a.table("\n"+head, "OBJECTS", "SIZE", "QUOTA", "ROOM FOR"), len(list)
+	t, shown := a.table("\n"+head, "OBJECTS", "SIZE", "QUOTA", "AVAILABLE"), len(list)
 	if !c.All {
 		shown = min(shown, bucketsShown)
 	}
 	for _, s := range list[:shown] {
 		name, quota := cmp.Or(s.Name, s.ID), quotaText(s.Quota)
 		if s.Error != "" {
-			t.row(name, "", "not known", quota, "")
+			t.row(name, "", "unknown", quota, "")
 		} else {
 			t.row(name, s.Objects, approx(s.Bytes), quota, approx(s.Room))
 		}

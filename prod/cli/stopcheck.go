@@ -12,10 +12,10 @@ import (
 )
 
 type nodeStopCheckCmd struct {
-	Node   string        `arg:"" optional:"" help:"Id, a prefix of it, or name. Without: the node here."`
-	Zone   string        `placeholder:"ZONE" help:"All nodes of this zone."`
-	Wait   time.Duration `placeholder:"TIME" help:"Wait so long until the answer is yes: 10m."`
-	DryRun bool          `help:"Only ask: a yes does not keep other nodes from stopping."`
+	Node   string        `arg:"" optional:"" help:"Node name, ID or ID prefix (default: this node)."`
+	Zone   string        `placeholder:"ZONE" help:"Check all nodes in this zone."`
+	Wait   time.Duration `placeholder:"TIME" help:"Wait up to this long until stopping is safe, such as 10m."`
+	DryRun bool          `help:"Check only; do not block other nodes from stopping."`
 }
 
 // Run says whether nodes may stop now. It fails if they may not.
@@ -32,9 +32,9 @@ func (c nodeStopCheckCmd) Run(a *app) error {
 		return errors.Join(a.print(s, func() {}), errors.New(refusedStop(s)))
 	}
 	return a.print(s, func() {
-		a.printf("yes: %s may stop, and all requests go on\n", strings.Join(s.Nodes, ", "))
+		a.printf("safe to stop %s: no requests will fail\n", strings.Join(s.Nodes, ", "))
 		if !c.DryRun {
-			a.printf("It counts as stopped until it is back, for %.0f minutes at most. --dry-run only asks\n",
+			a.printf("Treated as stopped until restarted, for at most %.0f minutes. Use --dry-run to check only.\n",
 				restart.PermitTime.Minutes())
 		}
 	})
@@ -57,9 +57,9 @@ func (a *app) awaitYes(method, path string, end time.Time) (admin.StopCheck, err
 
 // refusedStop says why nodes may not stop, and when they may.
 func refusedStop(s admin.StopCheck) string {
-	why := fmt.Sprintf("no: %s would stop without %s", s.Stops, strings.Join(s.Nodes, ", "))
+	why := fmt.Sprintf("not safe: %s would stop without %s", s.Stops, strings.Join(s.Nodes, ", "))
 	if s.Until == "" {
-		return why + ". That is always so with this layout; more copies, or copies in more sites, would help"
+		return why + ". This layout never allows it; add replicas, or spread them over more zones"
 	}
 	return why + ". Wait until " + s.Until
 }

@@ -23,7 +23,7 @@ func (s *span) UnmarshalText(text []byte) error {
 	}
 	d, err := time.ParseDuration(string(text))
 	if err != nil || d < 0 || d%time.Second != 0 {
-		return fmt.Errorf("%.40q: want a time like 90d, 12h or 30s", text)
+		return fmt.Errorf("%.40q: expected a duration such as 90d, 12h or 30s", text)
 	}
 	*s = span(d)
 	return nil
@@ -41,9 +41,9 @@ func end(t time.Time) string {
 }
 
 type tokenCreateCmd struct {
-	Name    string `arg:"" help:"Who will use it; the audit log has the name."`
-	Scope   string `required:"" enum:"${scopes}" help:"One of ${enum}; each includes those before it."`
-	Expires span   `placeholder:"TIME" help:"How long it is valid: 90d, 12h (for ever)."`
+	Name    string `arg:"" help:"Token name, which appears in the audit log."`
+	Scope   string `required:"" enum:"${scopes}" help:"One of ${enum}; each includes the preceding scopes."`
+	Expires span   `placeholder:"TIME" help:"Lifetime, such as 90d or 12h (default: unlimited)."`
 }
 
 // Run creates a token of the admin API.
@@ -54,8 +54,8 @@ func (c tokenCreateCmd) Run(a *app) error {
 		return err
 	}
 	return a.print(t, func() {
-		a.printf("%s\n\nIt is not shown again. Programs send it as a bearer token; for granary --admin URL "+
-			"set GRANARY_ADMIN_TOKEN.\n", t.Secret)
+		a.printf("%s\n\nThe token is shown only once. Send it as a bearer token, or set GRANARY_ADMIN_TOKEN for "+
+			"granary --admin URL.\n", t.Secret)
 	})
 }
 
@@ -77,7 +77,7 @@ func (tokenListCmd) Run(a *app) error {
 }
 
 type tokenDeleteCmd struct {
-	Name string `arg:""`
+	Name string `arg:"" help:"Token name."`
 }
 
 // Run revokes a token of the admin API.

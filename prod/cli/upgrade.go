@@ -12,10 +12,11 @@ func (upgradeFinishCmd) Run(a *app) error {
 	}
 	return a.print(u, func() {
 		if u.From == u.To {
-			a.printf("Nothing to finish: the cluster has feature level %d, as this node's version.\n", u.To)
+			a.printf("No upgrade to finish: the cluster is already at feature level %d, the level of this "+
+				"node's version.\n", u.To)
 			return
 		}
-		a.printf("The upgrade is finished: the feature level rose from %d to %d. Older versions do not "+
-			"start or join any more.\n", u.From, u.To)
+		a.printf("Upgrade finished: raised the feature level from %d to %d. Older versions can no longer "+
+			"start or join.\n", u.From, u.To)
 	})
 }
