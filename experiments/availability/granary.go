@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 
-	"granary/core/s3/auth"
-	"granary/core/store/bucket"
 	"granary/experiments/baseline/site"
 	"granary/netsim"
 	"granary/sim/workload/wire"
@@ -37,7 +34,7 @@ func openGranary(p params, t netsim.Topology) (*store, error) {
 		}
 		zones[m.Zone] = append(zones[m.Zone], i)
 	}
-	s3 := &s3client{world: w, at: zones[order[client]][0], key: key, value: make([]byte, p.bytes)}
+	s3 := &s3client{client: w.S3Client(key, site.Deadline), at: zones[order[client]][0], value: make([]byte, p.bytes)}
 	failing := zones[order[0]]
 	return &store{
 		name: "granary", sched: w.Sched, env: w.Env, run: w.Do, request: s3.request,
@@ -56,36 +53,17 @@ func openGranary(p params, t netsim.Topology) (*store, error) {
 
 // s3client sends signed requests to one machine.
 type s3client struct {
-	world *world.World
-	at    int
-	key   bucket.Key
-	value []byte
+	client wire.S3Client
+	at     int
+	value  []byte
 }
 
 func (c *s3client) request(operation, key string) error {
-	env, handler, up := c.world.Serve(c.at)
-	if !up {
-		return errors.New("the machine is down")
-	}
-	req := wire.Request{Method: operation, Target: "/bench/" + key, Host: "sim", Header: http.Header{}}
+	req := wire.Request{Method: operation, Target: "/bench/" + key}
 	if operation == put {
 		req.Body, req.Length = bytes.NewReader(c.value), int64(len(c.value))
 	}
-	signer := auth.Signer{Key: auth.KeyID(c.key.ID), Secret: auth.Secret(c.key.Secret), Region: world.Region,
-		Service: "s3"}
-	_, err := signer.Sign(&auth.Request{Method: req.Method, Path: req.Target, Host: req.Host,
-		Header: req.Header, ContentLength: req.Length}, c.world.Env.Wall(),
-		auth.PayloadHash(auth.Unsigned, [32]byte{}))
-	if err != nil {
-		return err
-	}
-	client := wire.Client{Sched: c.world.Sched, Env: c.world.Env}
-	answer, err := client.Do(env, handler, req, site.Deadline)
-	if err != nil {
-		return err
-	}
-	defer answer.Close()
-	content, err := io.ReadAll(answer.Body)
+	answer, content, err := c.client.Fetch(c.at, req)
 	if err == nil && answer.Status != http.StatusOK {
 		err = fmt.Errorf("%s %s: status %d: %s", operation, key, answer.Status, content)
 	}

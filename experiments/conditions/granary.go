@@ -1,14 +1,11 @@
 package main
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"time"
 
-	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 	"granary/netsim"
 	"granary/sim/workload/wire"
@@ -98,26 +95,13 @@ func (s *s3) decide(c *client, method, lock, condition, value, content string) (
 func (s *s3) request(c *client, method, target string, header http.Header, content string) (int, string,
 	error) {
 	machines := s.zones[c.site]
-	env, handler, up := s.world.Serve(machines[c.number/sites%len(machines)])
-	if !up {
-		return 0, "", errors.New("the machine is down")
-	}
-	req := wire.Request{Method: method, Target: target, Host: "sim", Header: header}
+	req := wire.Request{Method: method, Target: target, Header: header}
 	if content != "" {
 		req.Body, req.Length = strings.NewReader(content), int64(len(content))
 	}
-	signer := auth.Signer{Key: auth.KeyID(s.key.ID), Secret: auth.Secret(s.key.Secret), Region: world.Region,
-		Service: "s3"}
-	_, err := signer.Sign(&auth.Request{Method: method, Path: target, Host: req.Host, Header: header,
-		ContentLength: req.Length}, s.world.Env.Wall(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
+	resp, _, err := s.world.S3Client(s.key, time.Minute).Fetch(machines[c.number/sites%len(machines)], req)
 	if err != nil {
 		return 0, "", err
 	}
-	answer, err := (&wire.Client{Sched: s.world.Sched, Env: s.world.Env}).Do(env, handler, req, time.Minute)
-	if err != nil {
-		return 0, "", err
-	}
-	defer answer.Close()
-	_, err = io.ReadAll(answer.Body)
-	return answer.Status, answer.Header.Get("Etag"), err
+	return resp.Status, resp.Header.Get("Etag"), nil
 }

@@ -4,14 +4,12 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"strconv"
 	"time"
 
 	"granary/core/rt"
-	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/netsim"
@@ -165,27 +163,13 @@ func (s site) read(level table.Consistency) (value int, took time.Duration, err 
 // do sends a signed request for the only object. The answer is nil if the object does not exist.
 func (s site) do(method string, level table.Consistency, content []byte) (answer []byte, took time.Duration,
 	err error) {
-	env, handler, _ := s.w.Serve(s.at)
-	req := wire.Request{Method: method, Target: "/bench/object", Host: "sim",
+	req := wire.Request{Method: method, Target: "/bench/object",
 		Header: http.Header{"X-Granary-Consistency": {level.String()}}}
 	if content != nil {
 		req.Body, req.Length = bytes.NewReader(content), int64(len(content))
 	}
-	signer := auth.Signer{Key: auth.KeyID(s.key.ID), Secret: auth.Secret(s.key.Secret), Region: world.Region,
-		Service: "s3"}
-	if _, err := signer.Sign(&auth.Request{Method: method, Path: req.Target, Host: req.Host,
-		Header: req.Header, ContentLength: req.Length}, s.w.Env.Wall(),
-		auth.PayloadHash(auth.Unsigned, [32]byte{})); err != nil {
-		return nil, 0, err
-	}
 	start := s.w.Sched.Now()
-	client := wire.Client{Sched: s.w.Sched, Env: s.w.Env}
-	got, err := client.Do(env, handler, req, time.Minute)
-	if err != nil {
-		return nil, 0, err
-	}
-	defer got.Close()
-	answer, err = io.ReadAll(got.Body)
+	got, answer, err := s.w.S3Client(s.key, time.Minute).Fetch(s.at, req)
 	took = s.w.Sched.Now() - start
 	switch {
 	case err != nil || got.Status == http.StatusOK:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
-	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 	"granary/netsim"
 	"granary/sim/workload/wire"
@@ -216,26 +214,10 @@ func (r *run) now() *second {
 
 // ask sends a request to client i's gateway; status 0 means no answer.
 func (r *run) ask(i int, method, path, text string) (status int, body string) {
-	env, handler, ok := r.w.Serve(r.gateway(i))
-	if !ok {
-		return 0, ""
-	}
-	c := wire.Client{Sched: r.w.Sched, Env: r.w.Env, Link: wire.Link{Delay: time.Millisecond}}
-	req := wire.Request{Method: method, Target: path, Host: "sim", Header: http.Header{},
-		Body: strings.NewReader(text), Length: int64(len(text))}
-	signer := auth.Signer{Key: auth.KeyID(r.key.ID), Secret: auth.Secret(r.key.Secret), Region: world.Region,
-		Service: "s3"}
-	_, err := signer.Sign(&auth.Request{Method: method, Path: path, Host: "sim", Header: req.Header,
-		ContentLength: req.Length}, r.w.Env.Wall(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
-	if err != nil {
-		return 0, err.Error()
-	}
-	resp, err := c.Do(env, handler, req, timeout)
-	if err != nil {
-		return 0, err.Error()
-	}
-	defer resp.Close()
-	raw, err := io.ReadAll(resp.Body)
+	c := r.w.S3Client(r.key, timeout)
+	c.Client.Link.Delay = time.Millisecond
+	resp, raw, err := c.Fetch(r.gateway(i),
+		wire.Request{Method: method, Target: path, Body: strings.NewReader(text), Length: int64(len(text))})
 	if err != nil {
 		return 0, err.Error()
 	}

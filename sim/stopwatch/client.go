@@ -5,11 +5,8 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net/http"
-	"strings"
 	"time"
 
-	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 	"granary/sim/workload/wire"
 	"granary/sim/world"
@@ -23,17 +20,14 @@ const timeout = 10 * time.Minute
 type Client struct {
 	world   *world.World
 	machine int
-	wire    wire.Client
-	signer  auth.Signer
+	s3      wire.S3Client
 	content *rand.Rand
 }
 
 // NewClient returns a client of the machine with that index, which uses a key.
 func NewClient(w *world.World, machine int, key bucket.Key) *Client {
 	return &Client{
-		world: w, machine: machine, wire: wire.Client{Sched: w.Sched, Env: w.Env},
-		signer: auth.Signer{Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Region: world.Region,
-			Service: "s3"},
+		world: w, machine: machine, s3: w.S3Client(key, timeout),
 		content: w.Sched.Rand(fmt.Sprintf("stopwatch/%d", machine)),
 	}
 }
@@ -51,20 +45,13 @@ type Lap struct {
 //
 // Errors: a status other than 2xx, with the answer; *wire.Error.
 func (c *Client) Do(method, target string, size int64) (Lap, error) {
-	env, handler, up := c.world.Serve(c.machine)
-	if !up {
-		return Lap{}, fmt.Errorf("%s %s: machine %d is down", method, target, c.machine)
-	}
-	req, err := c.request(method, target, size)
-	if err != nil {
-		return Lap{}, err
-	}
+	req := wire.Request{Method: method, Target: target, Length: size}
 	now := c.world.Sched.Now
 	start, sent := now(), now()
 	if size > 0 {
 		req.Body = &body{left: size, random: c.content, ended: func() { sent = now() }}
 	}
-	resp, err := c.wire.Do(env, handler, req, timeout)
+	resp, err := c.s3.Do(c.machine, req)
 	if err != nil {
 		return Lap{}, fmt.Errorf("%s %s: %w", method, target, err)
 	}
@@ -93,15 +80,6 @@ func (c *Client) Do(method, target string, size int64) (Lap, error) {
 		return lap, fmt.Errorf("%s %s: status %d: %s", method, target, resp.Status, text)
 	}
 	return lap, nil
-}
-
-func (c *Client) request(method, target string, size int64) (wire.Request, error) {
-	req := wire.Request{Method: method, Target: target, Host: "sim", Header: http.Header{}, Length: size}
-	path, query, _ := strings.Cut(target, "?")
-	_, err := c.signer.Sign(&auth.Request{Method: method, Path: path, Query: query, Host: req.Host,
-		Header: req.Header, ContentLength: size}, c.world.Env.Wall(),
-		auth.PayloadHash(auth.Unsigned, [32]byte{}))
-	return req, err
 }
 
 // Pause lets time pass without a request.

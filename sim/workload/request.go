@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/xml"
@@ -22,9 +21,6 @@ const idHeader = "X-Amz-Meta-Granary-Value"
 
 // documentMax limits the size of an answer that is a document, in bytes.
 const documentMax = 4 << 20
-
-// chunkSize is the size of signed chunks, in bytes.
-const chunkSize = 64 << 10
 
 // ask is a request before it is signed.
 type ask struct {
@@ -55,13 +51,12 @@ func (r *runner) send(op *Op, a ask) answer {
 		}
 		a.header.Set("X-Granary-Consistency", string(op.Level))
 	}
-	req, err := r.build(a)
+	req, err := r.client.Sign(r.newRequest(a))
 	if err != nil {
 		panic(err)
 	}
-	link := r.c.Link
-	link.Silent = r.c.Silent > 0 && r.c.Sched.Rand(fmt.Sprint("silent/", op.ID)).IntN(1000) < r.c.Silent
-	client := wire.Client{Sched: r.c.Sched, Env: r.c.Env, Link: link}
+	client := r.client.Client
+	client.Link.Silent = r.c.Silent > 0 && r.c.Sched.Rand(fmt.Sprint("silent/", op.ID)).IntN(1000) < r.c.Silent
 	for i := range r.c.At {
 		env, h, ok := r.c.Serve(r.c.At[(op.Node+i)%len(r.c.At)])
 		if !ok {
@@ -149,76 +144,27 @@ func errorCode(document []byte) string {
 	return x.Code
 }
 
-// build signs a request.
-func (r *runner) build(a ask) (wire.Request, error) {
-	target := "/" + r.c.Bucket
+// newRequest returns the unsigned HTTP request for a, and the payload hash to sign it with.
+func (r *runner) newRequest(a ask) (req wire.Request, payload string) {
+	req = wire.Request{Method: a.method, Target: "/" + r.c.Bucket, Header: a.header, Expect: a.expect}
 	if a.key != "" {
-		target += "/" + auth.EscapePath(a.key)
+		req.Target += "/" + auth.EscapePath(a.key)
 	}
-	req := wire.Request{Method: a.method, Host: "s3.test", Header: a.header, Expect: a.expect}
-	if req.Header == nil {
-		req.Header = http.Header{}
-	}
-	ar := &auth.Request{Method: a.method, Path: target, Query: a.query, Host: req.Host, Header: req.Header}
-	mode := auth.Hashed
-	sum := sha256.Sum256(nil)
-	if a.body != nil {
-		ar.ContentLength, sum = a.size, a.sum
-		switch a.signed {
-		case "none":
-			mode = auth.Unsigned
-		case "chunks":
-			mode = auth.SignedChunks
-			ar.ContentLength = -1
-			req.Header.Set("X-Amz-Decoded-Content-Length", strconv.FormatInt(a.size, 10))
-			req.Header.Set("Content-Encoding", "aws-chunked")
-		}
-	}
-	chunker, err := r.signer.Sign(ar, r.c.Env.Wall(), auth.PayloadHash(mode, sum))
-	if err != nil {
-		return req, err
-	}
-	req.Target = target
 	if a.query != "" {
 		req.Target += "?" + a.query
 	}
-	if a.body != nil {
-		req.Body, req.Length = a.body(), ar.ContentLength
-		if mode == auth.SignedChunks {
-			req.Body = &chunked{src: req.Body, signer: chunker, buf: make([]byte, chunkSize)}
-		}
+	if a.body == nil {
+		return req, auth.PayloadHash(auth.Hashed, sha256.Sum256(nil))
 	}
-	return req, nil
-}
-
-// chunked encodes a body in signed chunks.
-type chunked struct {
-	src    io.Reader
-	signer *auth.ChunkSigner
-	buf    []byte
-	out    bytes.Buffer
-	ended  bool
-}
-
-// Read implements io.Reader.
-func (c *chunked) Read(p []byte) (int, error) {
-	for c.out.Len() == 0 {
-		if c.ended {
-			return 0, io.EOF
-		}
-		n, err := io.ReadFull(c.src, c.buf)
-		if n > 0 {
-			c.out.Write(c.signer.AppendChunk(nil, c.buf[:n]))
-		}
-		switch {
-		case err == io.EOF || err == io.ErrUnexpectedEOF:
-			c.out.Write(c.signer.AppendEnd(nil, false, nil))
-			c.ended = true
-		case err != nil:
-			return 0, err
-		}
+	req.Body, req.Length = a.body(), a.size
+	mode := auth.Hashed
+	switch a.signed {
+	case "none":
+		mode = auth.Unsigned
+	case "chunks":
+		mode = auth.SignedChunks
 	}
-	return c.out.Read(p)
+	return req, auth.PayloadHash(mode, a.sum)
 }
 
 // text returns an ask with a fixed body.

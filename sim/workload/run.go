@@ -101,7 +101,7 @@ func Verify(c Config) (since int64, s Stats) {
 type runner struct {
 	c      Config
 	h      *check.History
-	signer auth.Signer
+	client wire.S3Client
 	stats  Stats
 	etags  map[string]string // seen last, of keys that are written under conditions
 }
@@ -118,7 +118,11 @@ func newRunner(c Config) *runner {
 	}
 	return &runner{
 		c: c, h: c.History, stats: Stats{}, etags: map[string]string{},
-		signer: auth.Signer{Key: c.Key, Secret: c.Secret, Region: c.Region, Service: "s3"},
+		client: wire.S3Client{
+			Client: wire.Client{Sched: c.Sched, Env: c.Env, Link: c.Link},
+			Signer: auth.Signer{Key: c.Key, Secret: c.Secret, Region: c.Region, Service: "s3"},
+			Serve:  c.Serve, Host: "s3.test", Timeout: c.Timeout,
+		},
 	}
 }
 
