@@ -60,30 +60,30 @@ sim-cover: ## choose the seeds of sim-fixed again, from a new campaign
 
 e2e: ## real processes, driven by real clients, with one being killed
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
-	$(GO) run ./bench/e2e -granary $(BIN)/granary
+	$(GO) run ./bench e2e -granary $(BIN)/granary
 
 # TestQuestions runs in the simulator, one task at a time. TestK2VStory sends requests of the largest sizes,
 # which can miss their deadlines under the race detector; bench/race has K2V in its load instead.
 race: ## the race detector on the tests of prod, and on three nodes under a load with cancelled requests
 	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
 	GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -timeout 20m -skip '^(TestQuestions|TestK2VStory)$$' ./prod/...
-	$(GO) run ./bench/race -granary $(BIN)/granary-race
+	$(GO) run ./bench race -granary $(BIN)/granary-race
 
 mutants: ## protocol steps broken on purpose, each of which a test must notice
 	$(GO) run ./sim/cmd/mutants
 
 clients: ## clients that people run, on three nodes of which one is killed, and the tests of other projects
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan
-	$(GO) run ./bench/clients -granary $(BIN)/granary -wan $(BIN)/wan $(if $(ONLY),-only $(ONLY))
+	$(GO) run ./bench clients -granary $(BIN)/granary -wan $(BIN)/wan $(if $(ONLY),-only $(ONLY))
 
 bench: ## throughput, CPU per operation and memory of real processes, and of the simulator
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
-	$(GO) run ./bench/load -granary $(BIN)/granary
-	$(GO) run ./bench/k2v -granary $(BIN)/granary
+	$(GO) run ./bench load -granary $(BIN)/granary
+	$(GO) run ./bench k2v -granary $(BIN)/granary
 
 hostile: ## honest clients, and a restart, among 10,000 hostile connections
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
-	$(GO) run ./bench/hostile -granary $(BIN)/granary
+	$(GO) run ./bench hostile -granary $(BIN)/granary
 
 latency-real: ## what requests take of real processes in three sites 100 ms apart; needs root
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
@@ -116,7 +116,7 @@ test-failpoints: ## crashes between the durable steps of the real stores
 crash: ## kill real processes N times at random and at named points, stop one, fill a disk, drop packets
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
 	$(GO) build -tags failpoints -o $(BIN)/granary-failpoints ./prod/cmd/granary
-	$(GO) run ./bench/cmd/crash -granary $(BIN)/granary-failpoints -wan $(BIN)/wan -kills $(KILLS) \
+	$(GO) run ./bench crash -granary $(BIN)/granary-failpoints -wan $(BIN)/wan -kills $(KILLS) \
 		$(if $(ONLY),-only $(ONLY))
 
 package: ## the program as it is published, and as a Debian package, for the processors in ARCHS
@@ -129,11 +129,11 @@ $(BIN)/browser/node_modules: bench/console/package.json bench/console/package-lo
 	mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
 
 check-console: $(BIN)/browser/node_modules ## the console in Chromium, with axe and screenshots
-	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench/console
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench
 	node bench/console/check.js $(ONLY)
 
 console-speed: $(BIN)/browser/node_modules ## its pages with 100 simulated nodes and 10,000 buckets
-	$(GO) build -o $(BIN)/ ./bench/console
+	$(GO) build -o $(BIN)/ ./bench
 	node bench/console/speed.js
 
 check-package: $(BIN)/browser/node_modules

@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package clients
 
 // client is a program that stores files.
 type client struct {

@@ -1,11 +1,10 @@
 //go:build linux
 
-package main
+package clients
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -27,13 +26,8 @@ type scene struct {
 }
 
 // prepare makes the files that clients store.
-func (s *scene) prepare() error {
-	var errs [4]error
-	s.source, errs[0] = filepath.Abs("bench/clients")
-	s.binary, errs[1] = filepath.Abs(s.binary)
-	s.folder, errs[2] = os.MkdirTemp("", "granary-clients-")
-	s.wan, errs[3] = filepath.Abs(s.wan)
-	err := errors.Join(errs[:]...)
+func (s *scene) prepare() (err error) {
+	s.source, err = filepath.Abs("bench/clients")
 	if err == nil {
 		err = makeFiles(s.files(), s.count)
 	}

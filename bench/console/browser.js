@@ -41,7 +41,7 @@ export const press = (within, name) => within.getByRole("button", { name, exact:
 
 // scene runs f with a page that is signed in to a simulated cluster.
 export async function scene(name, f) {
-  const { child, line } = await start("console", "-scene", name),
+  const { child, line } = await start("bench", "console", "-scene", name),
     page = await open(JSON.parse(line).url);
   await f(page);
   await page.close();

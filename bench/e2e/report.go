@@ -1,6 +1,7 @@
-package main
+package e2e
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -67,8 +68,9 @@ func (r *report) missing(name string) {
 	r.clients = append(r.clients, name+" absent")
 }
 
-// close prints the summary and returns the exit code. The totals are alone on the last line.
-func (r *report) close() int {
+// close prints the summary, with the totals alone on its last line. It returns an error if a step failed or
+// none ran.
+func (r *report) close() error {
 	fmt.Fprintf(r.out, "\nclients: %s\ntook %.0f s\n", strings.Join(r.clients, ", "),
 		time.Since(r.began).Seconds())
 	for _, name := range r.broken {
@@ -80,7 +82,7 @@ func (r *report) close() int {
 	}
 	fmt.Fprintln(r.out, line)
 	if r.failed > 0 || r.passed == 0 {
-		return 1
+		return errors.New("the tests did not pass")
 	}
-	return 0
+	return nil
 }

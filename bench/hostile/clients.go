@@ -1,4 +1,4 @@
-package main
+package hostile
 
 import (
 	"context"
@@ -88,7 +88,7 @@ func (b *bench) work(ctx context.Context, c *cluster.Cluster, span time.Duration
 	b.contents += 1 << 32
 	go func() {
 		defer close(done)
-		m.puts, m.gets, _ = slow.Quick(quick, c, b.honest, span, honestEvery, b.contents)
+		m.puts, m.gets, _ = slow.Quick(quick, c, b.honest, span, b.interval, b.contents)
 	}()
 	m.memory, err = b.watch(ctx, c.Nodes[0], done)
 	stop()
@@ -172,15 +172,21 @@ func (b *bench) watch(ctx context.Context, n *cluster.Node, done <-chan time.Tim
 	}
 }
 
-// report adds lines to the table, and checks that no request failed. held is the cell for the connections.
-func (b *bench) report(name string, m *measured, held string) {
+// requestColumns are the headings of the cells that report adds to each row.
+var requestColumns = []string{"beside", "operation", "operations", "p50 ms", "p99 ms", "failed",
+	"most memory MB", "server CPUs"}
+
+// report adds a PUT row and a GET row to the table of requests, each followed by extraCells. A failed request
+// counts as an exceeded bound.
+func (b *bench) report(name string, m *measured, extraCells ...string) {
 	for _, op := range []struct {
 		name string
 		slow.Times
 	}{{"PUT", m.puts}, {"GET", m.gets}} {
 		line := []string{fmt.Sprint(b.hostile, " ", name), op.name, fmt.Sprint(len(op.Took)),
 			report.Short(report.Millis(op.At(0.5))), report.Short(report.Millis(op.At(0.99))),
-			fmt.Sprint(len(op.Failed)), fmt.Sprint(m.memory / 1e6), fmt.Sprintf("%.2f", m.cpus), held}
+			fmt.Sprint(len(op.Failed)), fmt.Sprint(m.memory / 1e6), fmt.Sprintf("%.2f", m.cpus)}
+		line = append(line, extraCells...)
 		if n := len(op.Failed); n > 0 {
 			b.bound(false, "%s (%s): %d answered, %d failed, the first: %w", op.name, name, len(op.Took), n,
 				op.Failed[0])

@@ -1,17 +1,16 @@
-package main
+package k2v
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
+	"granary/bench/harness"
 	"granary/bench/report"
 )
 
 // results collects the results, and prints each at once.
 type results struct {
-	machine     string
 	rows, facts [][]string
 }
 
@@ -28,20 +27,15 @@ func (r *results) addFact(name, format string, args ...any) {
 	fmt.Println(f[0] + ": " + f[1])
 }
 
-// write writes k2v.md and k2v.csv into a folder.
-func (r *results) write(folder string) error {
-	if err := os.MkdirAll(folder, 0o755); err != nil {
-		return err
-	}
-	if err := report.WriteCSV(filepath.Join(folder, "k2v.csv"), columns, r.rows); err != nil {
-		return err
-	}
-	text := "# K2V\n\nWritten by `make bench` (`go run ./bench/k2v`). " + r.machine + ".\n\n" +
+// write writes k2v.md and k2v.csv to the results directory.
+func (r *results) write(h *harness.Harness) error {
+	text := "# K2V\n\nWritten by `make bench` (`go run ./bench k2v`). " + h.Machine + ".\n\n" +
 		"Values have 100 bytes. CPU is that of all server processes; the clients run on the same machine.\n" +
 		"Writes are durable: synced before they are acknowledged. The memory of a poll is the growth\n" +
 		"of all servers while the polls waited, connections included.\n\n" +
 		report.Table(columns, r.rows) + "\n" + report.Table([]string{"what", "value"}, r.facts)
-	path := filepath.Join(folder, "k2v.md")
-	fmt.Println("written:", path)
-	return os.WriteFile(path, []byte(text), 0o644)
+	if err := h.Report("k2v.md", text); err != nil {
+		return err
+	}
+	return report.WriteCSV(filepath.Join(h.ResultsDir, "k2v.csv"), columns, r.rows)
 }

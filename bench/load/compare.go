@@ -1,12 +1,10 @@
-package main
+package load
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -16,7 +14,7 @@ import (
 // compare measures this build, an older one and Garage in turns; an empty path leaves one out. It prints the
 // medians of each cell and their ratios. Times on one machine drift by more than most changes are worth;
 // ratios within a run do not.
-func (b *bench) compare(ctx context.Context, before, garage string, rounds int, out string) (err error) {
+func (b *bench) compare(ctx context.Context, before, garage string, rounds int) (err error) {
 	b.cellsOnly = true
 	all := []*bench{b}
 	for _, path := range []string{before, garage} {
@@ -24,10 +22,7 @@ func (b *bench) compare(ctx context.Context, before, garage string, rounds int, 
 			continue
 		}
 		other := *b
-		other.garage = path == garage
-		if other.binary, err = filepath.Abs(path); err != nil {
-			return err
-		}
+		other.binary, other.garage = path, path == garage
 		all = append(all, &other)
 	}
 	for round := range rounds {
@@ -42,13 +37,13 @@ func (b *bench) compare(ctx context.Context, before, garage string, rounds int, 
 		}
 	}
 	for _, other := range all[1:] {
-		err = errors.Join(err, b.reportRatios(ctx, other, rounds, out))
+		err = errors.Join(err, b.reportRatios(ctx, other, rounds))
 	}
 	return err
 }
 
-// reportRatios prints the comparison with another binary, and writes it into the folder out, if there is one.
-func (b *bench) reportRatios(ctx context.Context, other *bench, rounds int, out string) error {
+// reportRatios reports the comparison with another binary as before.md or garage.md.
+func (b *bench) reportRatios(ctx context.Context, other *bench, rounds int) error {
 	name, title := "before", "an older one"
 	if other.garage {
 		name, title = "garage", "Garage"
@@ -57,15 +52,11 @@ func (b *bench) reportRatios(ctx context.Context, other *bench, rounds int, out 
 	if err != nil {
 		return err
 	}
-	text := fmt.Sprintf("# This build and %s\n\nWritten by `go run ./bench/load -%s FILE -time %v`. %s.\n\n"+
+	text := fmt.Sprintf("# This build and %s\n\nWritten by `go run ./bench load -%s FILE -time %v`. %s.\n\n"+
 		"The other binary is %s.\nBoth sync what they acknowledge. They had turns in %d rounds; the "+
 		"numbers are medians of the rounds.\nBelow a ratio of 1 this build is better.\n\n%s", title, name,
 		b.perCell, b.results.machine, version, rounds, ratios(other.results.rows, b.results.rows))
-	fmt.Print("\n", text)
-	if out == "" {
-		return nil
-	}
-	return os.WriteFile(filepath.Join(out, name+".md"), []byte(text), 0o644)
+	return b.harness.Report(name+".md", text)
 }
 
 // version returns what the binary says of itself.

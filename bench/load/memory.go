@@ -1,4 +1,4 @@
-package main
+package load
 
 import (
 	"context"
@@ -61,12 +61,12 @@ func (b *bench) startUp(ctx context.Context) (err error) {
 	if !b.wanted("start-up") {
 		return nil
 	}
-	o := cluster.Options{Binary: b.binary, Folder: filepath.Join(b.folder, "start")}
+	o := cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir, "start")}
 	c, _, err := cluster.Dev(ctx, o)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.Close(), b.remove(o.Folder)) }()
+	defer func() { err = errors.Join(err, c.Close(), b.harness.Remove(o.Folder)) }()
 	if err := c.Stop(ctx); err != nil {
 		return err
 	}

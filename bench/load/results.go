@@ -1,4 +1,4 @@
-package main
+package load
 
 import (
 	"fmt"
@@ -94,7 +94,7 @@ func (r *results) write(folder string) error {
 	}
 	command := "make bench"
 	if r.quick {
-		command = "go run ./bench/load -quick"
+		command = "go run ./bench load -quick"
 	}
 	text := "# Load\n\nWritten by `" + command + "`. " + r.machine + ".\n\n" +
 		"CPU is that of all server processes; the clients (minio-go) run on the same machine. Writes are\n" +

@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package mail
 
 import (
 	"fmt"
@@ -28,7 +28,7 @@ func (r *results) add(what row, setup, value string) {
 
 const explanation = `# Mail
 
-Written by ` + "`go run ./bench/mail`" + `. %s.
+Written by ` + "`go run ./bench mail`" + `. %s.
 
 The setups are Dovecot %s (sdbox, every write synced), one node of granary, three nodes on loopback, and
 three sites that are 100 ms apart (netsim/wan). All processes and the clients run on one machine; a client

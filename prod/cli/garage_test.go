@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// TestImportGarageKeys: keys get their grants in a renamed bucket. A key whose own bucket has the same name
-// gets none, nor does an expired one. bench/cmd/import does this with a real Garage.
+// TestImportGarageKeys checks that imported keys keep their grants on a renamed bucket. Expired keys get no
+// grant, and neither does a key whose own bucket has the same name. "bench import" tests the import against
+// a real Garage.
 func TestImportGarageKeys(t *testing.T) {
 	here := t.TempDir()
 	from, _ := devStoreIn(t, t.TempDir(), "demo")

@@ -32,8 +32,8 @@ var rightAnswers = map[opID]struct {
 	opDeleteObject:            {204, ""},
 }
 
-// TestSDKs replays what SDKs send, with new signatures. Each file of testdata/sdk was printed by
-// bench/cmd/record, or says that it was read from sources.
+// TestSDKs replays the requests of AWS SDKs with new signatures. Each file in testdata/sdk was recorded by
+// "bench record", unless it notes that it was derived from the SDK's source.
 func TestSDKs(t *testing.T) {
 	files, err := filepath.Glob("testdata/sdk/*.txt")
 	if err != nil || len(files) < 9 {
@@ -120,7 +120,7 @@ func (r *replay) stored(c *call) (status int, holds string) {
 
 var uploadElement = regexp.MustCompile(`<UploadId>(.*)</UploadId>`)
 
-// parseRecord reads the form that bench/cmd/record writes.
+// parseRecord parses a request in the output format of "bench record".
 func parseRecord(lines []string) (a ask) {
 	a.method, a.target, _ = strings.Cut(lines[0], " ")
 	var body []string

@@ -127,7 +127,7 @@ func (l *Lattice) refuse(from, imp string, test bool) string {
 		return part.why
 	}
 	for _, r := range l.only {
-		if under(to, r.key()) && !under(from, r.key()) && !underAny(from, r.cols[1]) {
+		if under(to, r.key()) && !under(from, r.key()) && !underAny(from+"/.", r.cols[1]) {
 			return "only " + strings.Join(r.cols[1], ", ") + " may: " + r.why
 		}
 	}

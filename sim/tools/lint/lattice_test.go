@@ -111,6 +111,8 @@ func TestLatticeRefuses(t *testing.T) {
 		{"prod/cli", "granary/core/node", false, "only sim/world"},
 		{"prod/tcp", "granary/sim/net", false, "must not contain the simulator"},
 		{"bench/load", "granary/prod/daemon", false, "starts the binary"},
+		{"bench", "granary/bench/scale", false, ""},
+		{"bench/load", "granary/bench/scale", false, "must not reach prod"},
 		{"bench/micro", "granary/prod/bolt", false, ""},
 		{"bench/crash", "granary/sim/check", false, ""},
 		{"plots", "granary/core/rt", false, "data files"},

@@ -1,35 +1,25 @@
 //go:build linux
 
-// Command clients runs popular S3 clients and libraries against a cluster of three real processes, two of
-// which are killed and restarted all the time. It compares what mail clients see there and at Dovecot. It
-// also runs the object-store tests of other projects. It prints a line for each, writes it into the docs, and
-// ends with a summary.
+// Package clients implements "bench clients", which runs popular S3 clients and libraries against a cluster
+// of three real processes, two of which are continually killed and restarted. It also compares what mail
+// clients see on granary and on Dovecot, and runs the object store test suites of other projects. Each result
+// is printed and recorded in the documentation.
 //
-// DESIGN.md says what a client does, how to add one, and how to list a known failure of a suite.
-package main
+// DESIGN.md describes the scenarios, how to add a client, and how to list a known failure of a suite.
+package clients
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
-)
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx); err != nil {
-		fmt.Fprintln(os.Stderr, "clients:", err)
-		os.Exit(1)
-	}
-}
+	"granary/bench/harness"
+)
 
 // trial is a client, a race, a vault, a mail client or a suite.
 type trial interface {
@@ -39,20 +29,23 @@ type trial interface {
 	run(ctx context.Context, s *scene) (cells []string, err error)
 }
 
-func run(ctx context.Context) error {
+// Main runs the clients subcommand.
+func Main(ctx context.Context, h *harness.Harness) error {
 	var s scene
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return err
 	}
-	flag.StringVar(&s.binary, "granary", "bin/granary", "path of the binary")
-	flag.StringVar(&s.wan, "wan", "bin/wan", "path of the binary of netsim/cmd/wan, for mail")
-	flag.StringVar(&s.cache, "cache", filepath.Join(cache, "granary-clients"), "where clients are installed")
-	flag.IntVar(&s.count, "files", 1000, "small files that each client stores; messages for mbsync")
-	only := flag.String("only", "", "what to run, separated by commas; mail: all of mail; empty: all of "+
+	h.GranaryFlag(&s.binary)
+	h.WANFlag(&s.wan)
+	h.Flags.StringVar(&s.cache, "cache", filepath.Join(cache, "granary-clients"), "where clients are installed")
+	h.Flags.IntVar(&s.count, "files", 1000, "small files that each client stores; messages for mbsync")
+	only := h.Flags.String("only", "", "what to run, separated by commas; mail: all of mail; empty: all of "+
 		strings.Join(labels(), ","))
-	keep := flag.Bool("keep", false, "keep data folders and logs")
-	flag.Parse()
+	if err := h.Setup(ctx); err != nil {
+		return err
+	}
+	s.folder = h.Dir
 	if err := s.prepare(); err != nil {
 		return err
 	}
@@ -74,11 +67,6 @@ func run(ctx context.Context) error {
 		if err := record(page, t.label(), cells); err != nil {
 			return err
 		}
-	}
-	if *keep {
-		fmt.Println("kept", s.folder)
-	} else if err := os.RemoveAll(s.folder); err != nil {
-		return err
 	}
 	fmt.Printf("%d passed, %d failed\n", passed, failed)
 	if failed > 0 || passed == 0 {

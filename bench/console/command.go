@@ -1,12 +1,13 @@
-// Command console serves the console of a simulated cluster on loopback, and prints a link that signs in.
-// Time in the cluster passes only while it answers, so it stays in its state. POST /tick lets a second pass.
-// The scripts beside this file check and time the console in Chromium.
-package main
+// Package console implements "bench console", which serves the web console of a simulated cluster on loopback
+// and prints a sign-in link. Simulated time advances only while the cluster handles a request, so its state
+// stays fixed; POST /tick advances it by one second.
+//
+// The scripts in this directory test and time the console in Chromium.
+package console
 
 import (
 	"bytes"
 	"context"
-	"flag"
 	"fmt"
 	"io"
 	"log"
@@ -19,17 +20,21 @@ import (
 	"sync"
 	"time"
 
+	"granary/bench/harness"
 	"granary/core/api/admin"
 	"granary/core/api/console"
 	"granary/sim/world"
 )
 
-func main() {
+// Main runs the console subcommand until ctx is cancelled.
+func Main(ctx context.Context, h *harness.Harness) error {
 	names := strings.Join(slices.Sorted(maps.Keys(scenes)), ", ")
-	scene := flag.String("scene", "healthy", "one of "+names)
-	flag.Parse()
+	scene := h.Flags.String("scene", "healthy", "one of "+names)
+	if err := h.Parse(); err != nil {
+		return err
+	}
 	if scenes[*scene] == nil {
-		log.Fatalf("-scene %s: want one of %s", *scene, names)
+		return fmt.Errorf("-scene %s: want one of %s", *scene, names)
 	}
 	c := scenes[*scene]()
 	pages, s3 := must(net.Listen("tcp", "127.0.0.1:0")), must(net.Listen("tcp", "127.0.0.1:0"))
@@ -45,7 +50,9 @@ func main() {
 		defer c.turn.Unlock()
 		check(c.Sched.Run(1013 * time.Millisecond)) // at whole seconds the timers of all nodes are due
 	})
-	check(http.Serve(pages, nil))
+	go func() { check(http.Serve(pages, nil)) }()
+	<-ctx.Done()
+	return nil
 }
 
 // cluster is a simulated cluster whose first node serves real requests, one at a time.

@@ -1,39 +1,30 @@
-// Command scale measures three real nodes against the number of objects that they hold: requests, a start
-// after a kill, resync, and memory. Then it measures an upload of 10,000 parts.
+// Package scale implements "bench scale", which measures how three real nodes behave as the number of objects
+// grows: request latency, start-up after a kill, resync, and memory. It then measures a multipart upload of
+// 10,000 parts. It prints Markdown, and fails if a node uses too much memory.
 //
-//	go run ./bench/scale -granary bin/granary -objects 50000,500000,5000000
+//	go run ./bench scale -objects 50000,500000,5000000
 //
-// Between two measurements it stops the nodes, and writes rows into their stores in sorted batches. That is
-// much cheaper than PUTs. It prints Markdown, and fails if a node needs too much memory.
-package main
+// Between measurements it stops the nodes and writes rows directly into their stores in sorted batches, which
+// is much cheaper than PUT requests. A million objects need 2 GB of disk space.
+package scale
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
-	"os/signal"
-	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/minio/minio-go/v7"
 
 	"granary/bench/cluster"
+	"granary/bench/harness"
 	"granary/bench/report"
 )
 
 // memoryMax bounds the memory of a node beside its mapped files, in bytes.
 const memoryMax = 64e6
-
-func main() {
-	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, "scale:", err)
-		os.Exit(1)
-	}
-}
 
 // bench is one run.
 type bench struct {
@@ -45,31 +36,20 @@ type bench struct {
 	lines     [][]string       // of the table: a name, and a value for each size
 }
 
-func run() (err error) {
-	binary := flag.String("granary", "bin/granary", "path of the binary")
-	parent := flag.String("folder", "", "folder for data: 2 GB for a million objects (temporary)")
-	objects := flag.String("objects", "50000,500000,5000000", "numbers of objects; each has two rows")
-	parts := flag.Bool("parts", true, "measure an upload of 10,000 parts at the end")
-	flag.Parse()
+// Main runs the scale subcommand.
+func Main(ctx context.Context, h *harness.Harness) (err error) {
+	o := cluster.Options{Env: []string{"GOGC="}} // memory as a node manages it
+	h.GranaryFlag(&o.Binary)
+	objects := h.Flags.String("objects", "50000,500000,5000000", "numbers of objects; each has two rows")
+	parts := h.Flags.Bool("parts", true, "measure an upload of 10,000 parts at the end")
+	if err := h.Setup(ctx); err != nil {
+		return err
+	}
 	sizes, err := parseSizes(*objects)
 	if err != nil {
 		return err
 	}
-	o := cluster.Options{Env: []string{"GOGC="}} // memory as a node manages it
-	if o.Binary, err = filepath.Abs(*binary); err != nil {
-		return err
-	}
-	if o.Folder, err = os.MkdirTemp(*parent, "granary-scale-"); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(o.Folder)) }()
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
-	machine, err := report.Machine(ctx, o.Folder)
-	if err != nil {
-		return err
-	}
-	fmt.Println(machine)
+	o.Folder = h.Dir
 	b := &bench{}
 	if b.c, err = cluster.Three(ctx, o); err != nil {
 		return err

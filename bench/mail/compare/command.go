@@ -1,14 +1,15 @@
 //go:build linux
 
-// Command compare gives messages to Dovecot and to core/mail/mime, and compares their answers: ENVELOPE,
-// BODY, BODYSTRUCTURE, every section, PREVIEW and the sent date. It fails if they differ otherwise than
-// known.txt says. Line ends become CRLF first, since Dovecot converts them and granary does not.
+// Package compare implements "bench mail-compare", which parses messages with Dovecot and with core/mail/mime
+// and compares ENVELOPE, BODY, BODYSTRUCTURE, every section, PREVIEW and the sent date. It fails on any
+// difference that known.txt does not list. Line endings are converted to CRLF first, because Dovecot converts
+// them and granary does not.
 //
-//	go run ./bench/mail/compare [-v] [FILE...]
+//	go run ./bench mail-compare [-v] [FILE...]
 //
-// Without files it takes the package's own messages, those of Python (Debian's libpython3.11-testsuite), and
-// those of the Go module enmime, which it downloads.
-package main
+// Without arguments it uses the test messages of core/mail/mime, of Python (Debian's libpython3.11-testsuite)
+// and of the Go module enmime, which it downloads.
+package compare
 
 import (
 	"bytes"
@@ -16,7 +17,6 @@ import (
 	_ "embed"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -26,6 +26,7 @@ import (
 	"strings"
 
 	"granary/bench/dovecot"
+	"granary/bench/harness"
 	"granary/bench/mail/client"
 )
 
@@ -37,24 +38,20 @@ const (
 	user, password = "compare@example.org", "compare"
 )
 
-func main() {
-	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, "compare:", err)
-		os.Exit(1)
+// Main runs the mail-compare subcommand.
+func Main(ctx context.Context, h *harness.Harness) (err error) {
+	verbose := h.Flags.Bool("v", false, "print known differences too")
+	if err := h.Parse(); err != nil {
+		return err
 	}
-}
-
-func run() (err error) {
-	verbose := flag.Bool("v", false, "print known differences too")
-	flag.Parse()
-	files := flag.Args()
+	files := h.Flags.Args()
 	if len(files) == 0 {
 		if files, err = corpus(); err != nil {
 			return err
 		}
 	}
 	users := map[string]string{user: password}
-	server, err := dovecot.Start(context.Background(), dovecot.Options{Users: users})
+	server, err := dovecot.Start(ctx, dovecot.Options{Users: users})
 	if err != nil {
 		return err
 	}

@@ -1,14 +1,12 @@
-// Command rebuild measures how fast a node of a real cluster copies missing data. There are three cases: the
-// node was down during writes; it lost its only disk for blocks; it lost everything but its key.
-//
-//	go run ./bench/rebuild -granary bin/granary
-package main
+// Package rebuild implements "bench rebuild", which measures how fast a node of a real cluster restores
+// missing data in three cases: it was offline during writes, it lost its only block disk, or it lost
+// everything except its key.
+package rebuild
 
 import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -20,6 +18,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"granary/bench/cluster"
+	"granary/bench/harness"
 )
 
 // Sizes of the written objects, in bytes.
@@ -35,13 +34,6 @@ const clients = 8
 // rebuildMax bounds one rebuild.
 const rebuildMax = 20 * time.Minute
 
-func main() {
-	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, "rebuild:", err)
-		os.Exit(1)
-	}
-}
-
 // bench is one run.
 type bench struct {
 	c            *cluster.Cluster
@@ -49,24 +41,17 @@ type bench struct {
 	large, small int // objects
 }
 
-func run() (err error) {
+// Main runs the rebuild subcommand.
+func Main(ctx context.Context, h *harness.Harness) (err error) {
 	b := &bench{out: os.Stdout}
-	binary := flag.String("granary", "bin/granary", "path of the binary")
-	parent := flag.String("folder", "", "folder for data, on the disk that is to be measured (temporary)")
-	flag.IntVar(&b.large, "large", 64, "objects of 8 MiB")
-	flag.IntVar(&b.small, "small", 20_000, "objects of 1 KiB")
-	flag.Parse()
-	path, err := filepath.Abs(*binary)
-	if err != nil {
+	var binary string
+	h.GranaryFlag(&binary)
+	h.Flags.IntVar(&b.large, "large", 64, "objects of 8 MiB")
+	h.Flags.IntVar(&b.small, "small", 20_000, "objects of 1 KiB")
+	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	folder, err := os.MkdirTemp(*parent, "granary-rebuild-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
-	ctx := context.Background()
-	if b.c, err = cluster.Three(ctx, cluster.Options{Binary: path, Folder: folder}); err != nil {
+	if b.c, err = cluster.Three(ctx, cluster.Options{Binary: binary, Folder: h.Dir}); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.c.Close()) }()
@@ -75,7 +60,7 @@ func run() (err error) {
 	}
 	fmt.Fprintln(b.out, "| rebuild | rows | rows/s | blocks | MiB | s | MiB/s |")
 	fmt.Fprintln(b.out, "|---|---|---|---|---|---|---|")
-	disk := filepath.Join(folder, "new disk")
+	disk := filepath.Join(h.Dir, "new disk")
 	return errors.Join(b.absence(ctx), b.lostDisk(ctx, disk), b.lostNode(ctx, disk))
 }
 

@@ -1,17 +1,16 @@
-// Command race looks for data races in real processes. It runs three nodes of a program that was built with
-// -race under a mixed load, in which clients cancel a share of their requests. One node is killed and another
-// one stopped meanwhile, and both are restarted. The command fails if the race detector reported anything, or
-// if the load did not exercise what it should.
+// Package race implements "bench race", which looks for data races in real processes. It runs three nodes
+// built with -race under a mixed load in which clients cancel some of their requests. Meanwhile one node is
+// killed and another is stopped, and both are restarted. It fails if the race detector reports anything, or
+// if the load did not exercise the intended operations.
 //
 //	go build -race -o bin/granary-race ./prod/cmd/granary
-//	go run ./bench/race -granary bin/granary-race
-package main
+//	go run ./bench race -granary bin/granary-race
+package race
 
 import (
 	"context"
 	"debug/buildinfo"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -23,40 +22,31 @@ import (
 	"time"
 
 	"granary/bench/cluster"
+	"granary/bench/harness"
 )
 
-func main() {
-	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, "race:", err)
-		os.Exit(1)
-	}
-}
-
-func run() error {
-	binary := flag.String("granary", "bin/granary-race", "path of a binary that was built with -race")
-	duration := flag.Duration("time", time.Minute, "duration of the load, not counting the restarts")
-	flag.Parse()
-	path, err := filepath.Abs(*binary)
-	if err != nil {
+// Main runs the race subcommand.
+func Main(ctx context.Context, h *harness.Harness) error {
+	var binary string
+	h.ProgramFlag(&binary, "granary", "bin/granary-race", "`path` of a granary binary built with -race")
+	duration := h.Flags.Duration("time", time.Minute, "duration of the load, not counting the restarts")
+	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	if err := checkRaceBuild(path); err != nil {
+	if err := checkRaceBuild(binary); err != nil {
 		return err
 	}
-	folder, err := os.MkdirTemp("", "granary-race-")
-	if err != nil {
-		return err
-	}
+	h.KeepOnFailure = true
 	// Every process, including the CLI, writes its reports to this path followed by its process id.
-	reports := filepath.Join(folder, "race-report")
-	options := cluster.Options{Binary: path, Folder: folder,
+	reports := filepath.Join(h.Dir, "race-report")
+	options := cluster.Options{Binary: binary, Folder: h.Dir,
 		Env: []string{"GORACE=atexit_sleep_ms=0 log_path=" + reports}}
-	err = exerciseCluster(context.Background(), options, *duration)
+	err := exerciseCluster(ctx, options, *duration)
 	if err = errors.Join(err, printReports(reports)); err != nil {
-		return fmt.Errorf("%w\nthe logs of the nodes are in %s", err, folder)
+		return err
 	}
 	fmt.Println("no data race was reported")
-	return os.RemoveAll(folder)
+	return nil
 }
 
 // checkRaceBuild refuses a program without the race detector, which would pass whatever it did.

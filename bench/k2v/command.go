@@ -1,22 +1,18 @@
-// Command k2v measures the K2V endpoint of real processes: single inserts and reads, batches, and a listing
-// of 100,000 partition keys. It also measures the memory and the wake-up of 1,000 polls on one partition. It
-// writes the results to bench/results.
-//
-//	go run ./bench/k2v -granary bin/granary
-package main
+// Package k2v implements "bench k2v", which measures the K2V endpoint of real processes: single inserts and
+// reads, batches, a listing of 100,000 partition keys, and the memory use and wake-up latency of 1,000 polls
+// on one partition. It writes k2v.md and k2v.csv to the results directory.
+package k2v
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"time"
 
 	"granary/bench/cluster"
-	"granary/bench/report"
+	"granary/bench/harness"
 	"granary/core/api/k2v/client"
 	"granary/core/s3/auth"
 )
@@ -37,40 +33,21 @@ type bench struct {
 	*results
 }
 
-func main() {
-	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, "k2v:", err)
-		os.Exit(1)
-	}
-}
-
-func run() (err error) {
+// Main runs the k2v subcommand.
+func Main(ctx context.Context, h *harness.Harness) (err error) {
 	p := plan{perCell: 5 * time.Second, partitions: 100_000, polls: 1000}
-	binary := flag.String("granary", "bin/granary", "path of the binary")
-	parent := flag.String("folder", "",
-		"folder for data, on the disk that is to be measured (the temporary folder)")
-	flag.DurationVar(&p.perCell, "time", p.perCell, "of each measurement of inserts, reads and batches")
-	flag.IntVar(&p.partitions, "partitions", p.partitions, "partition keys that are listed")
-	flag.IntVar(&p.polls, "polls", p.polls, "polls at a time")
-	out := flag.String("out", "bench/results", "folder of the results; empty: only print them")
-	flag.Parse()
-	path, err := filepath.Abs(*binary)
-	if err != nil {
+	var binary string
+	h.GranaryFlag(&binary)
+	h.ResultsFlag()
+	h.Flags.DurationVar(&p.perCell, "time", p.perCell, "of each measurement of inserts, reads and batches")
+	h.Flags.IntVar(&p.partitions, "partitions", p.partitions, "partition keys that are listed")
+	h.Flags.IntVar(&p.polls, "polls", p.polls, "polls at a time")
+	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	folder, err := os.MkdirTemp(*parent, "granary-k2v-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
-	ctx := context.Background()
 	var r results
-	if r.machine, err = report.Machine(ctx, folder); err != nil {
-		return err
-	}
-	fmt.Println(r.machine)
 	for _, nodes := range []string{"one", "three"} {
-		o := cluster.Options{Binary: path, Folder: filepath.Join(folder, nodes)}
+		o := cluster.Options{Binary: binary, Folder: filepath.Join(h.Dir, nodes)}
 		var c *cluster.Cluster
 		if nodes == "one" {
 			c, _, err = cluster.Dev(ctx, o)
@@ -85,10 +62,10 @@ func run() (err error) {
 			return err
 		}
 	}
-	if *out == "" {
+	if h.ResultsDir == "" {
 		return nil
 	}
-	return r.write(*out)
+	return r.write(h)
 }
 
 const bucket = "load"

@@ -1,51 +1,48 @@
-// Command record is a proxy between an S3 client and a server. It prints each request: method, target,
-// headers and body, without keys, signatures, times, hosts and names of machines. The tests of the S3
-// endpoint replay such records (core/api/s3/testdata/sdk).
+// Package record implements "bench record", a proxy between an S3 client and a server. It prints the method,
+// target, headers and body of each request, with keys, signatures, times and host names removed. The tests of
+// the S3 endpoint replay these recordings (core/api/s3/testdata/sdk).
 //
-//	go run ./bench/cmd/record -to http://127.0.0.1:3900 -listen 127.0.0.1:3910 >> client.txt
+//	go run ./bench record -to http://127.0.0.1:3900 -listen 127.0.0.1:3910 >> client.txt
 //	AWS_ENDPOINT_URL=http://127.0.0.1:3910 some-client
 //
-// With -ca it uses TLS, because clients then send other requests, and writes its certificate to a file.
-package main
+// Clients send different requests over TLS. With -ca the proxy serves TLS and writes its certificate to the
+// given file.
+package record
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"encoding/pem"
-	"flag"
 	"fmt"
 	"io"
-	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"os/signal"
 	"sync"
+
+	"granary/bench/harness"
 )
 
 // bodyMax bounds the body of a recorded request, in bytes, because people read the records.
 const bodyMax = 1 << 20
 
-func main() {
-	to := flag.String("to", "http://127.0.0.1:3900", "`URL` of the server")
-	listen := flag.String("listen", "127.0.0.1:3910", "`address` for clients")
-	ca := flag.String("ca", "", "use TLS, and write the certificate to this `file`")
-	flag.Parse()
-	if err := run(*to, *listen, *ca); err != nil {
-		log.Fatal("record: ", err)
+// Main runs the record subcommand until ctx is cancelled.
+func Main(ctx context.Context, h *harness.Harness) error {
+	to := h.Flags.String("to", "http://127.0.0.1:3900", "`URL` of the server")
+	listen := h.Flags.String("listen", "127.0.0.1:3910", "`address` for clients")
+	ca := h.Flags.String("ca", "", "use TLS, and write the certificate to this `file`")
+	if err := h.Parse(); err != nil {
+		return err
 	}
-}
-
-// run serves until it is interrupted.
-func run(to, listen, ca string) error {
-	target, err := url.Parse(to)
+	target, err := url.Parse(*to)
 	if err != nil {
 		return err
 	}
-	l, err := net.Listen("tcp", listen)
+	l, err := net.Listen("tcp", *listen)
 	if err != nil {
 		return err
 	}
@@ -53,19 +50,17 @@ func run(to, listen, ca string) error {
 	s.Listener.Close()
 	s.Listener = l
 	defer s.Close()
-	if ca == "" {
+	if *ca == "" {
 		s.Start()
 	} else {
 		s.TLS = &tls.Config{NextProtos: []string{"http/1.1"}}
 		s.StartTLS()
 		block := &pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}
-		if err := os.WriteFile(ca, pem.EncodeToMemory(block), 0o644); err != nil {
+		if err := os.WriteFile(*ca, pem.EncodeToMemory(block), 0o644); err != nil {
 			return err
 		}
 	}
-	stop := make(chan os.Signal, 1)
-	signal.Notify(stop, os.Interrupt)
-	<-stop
+	<-ctx.Done()
 	return nil
 }
 

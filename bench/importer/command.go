@@ -1,28 +1,27 @@
-// Command import moves many small objects from another store to granary, and kills granary import twice on
-// the way. After each kill it checks the read-through. At the end it stops the source, and reads every
-// object. It exits with 1 if anything differs.
+// Package importer implements "bench import", which imports many small objects from another store and kills
+// "granary import" twice along the way. After each kill it checks read-through. At the end it stops the
+// source and reads back every object, and it fails on any difference.
 //
-// The source is another granary, or with -garage a real Garage. Then the key that reads comes from there.
-package main
+// The source is another granary, or a real Garage if -garage is given. In that case the objects are read with
+// an access key that was imported from Garage.
+package importer
 
 import (
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 
 	"granary/bench/cluster"
+	"granary/bench/harness"
 )
 
 const bucket = "photos"
@@ -40,38 +39,17 @@ type move struct {
 	here    *minio.Core
 }
 
-func main() {
-	var m move
-	granary := flag.String("granary", "bin/granary", "path of the binary")
-	garage := flag.String("garage", "", "path of Garage 2, as the source")
-	flag.IntVar(&m.objects, "objects", 100_000, "how many objects, at least 3000")
-	flag.Parse()
-	if err := m.run(*granary, *garage); err != nil {
-		fmt.Fprintln(os.Stderr, "import:", err)
-		os.Exit(1)
-	}
-}
-
-func (m *move) run(granary, garage string) (err error) {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
-	for _, path := range []*string{&granary, &garage} {
-		if *path == "" {
-			continue
-		}
-		if *path, err = exec.LookPath(*path); err == nil {
-			*path, err = filepath.Abs(*path)
-		}
-		if err != nil {
-			return fmt.Errorf("%w: name the programs by -granary and -garage", err)
-		}
-	}
-	folder, err := os.MkdirTemp("", "granary-import-")
-	if err != nil {
+// Main runs the import subcommand.
+func Main(ctx context.Context, h *harness.Harness) (err error) {
+	var granary, garage string
+	m := &move{}
+	h.GranaryFlag(&granary)
+	h.ProgramFlag(&garage, "garage", "", "`path` of a Garage 2 binary to use as the source")
+	h.Flags.IntVar(&m.objects, "objects", 100_000, "number of objects, at least 3000")
+	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	defer os.RemoveAll(folder)
-	source := cluster.Options{Binary: cmp.Or(garage, granary), Folder: filepath.Join(folder, "source")}
+	source := cluster.Options{Binary: cmp.Or(garage, granary), Folder: filepath.Join(h.Dir, "source")}
 	if garage == "" {
 		m.from, _, err = cluster.Dev(ctx, source)
 	} else if m.garage, err = cluster.Garage(ctx, source, 1); err == nil {
@@ -81,7 +59,7 @@ func (m *move) run(granary, garage string) (err error) {
 		return err
 	}
 	defer m.from.Close()
-	if m.to, _, err = cluster.Dev(ctx, cluster.Options{Binary: granary, Folder: folder}); err != nil {
+	if m.to, _, err = cluster.Dev(ctx, cluster.Options{Binary: granary, Folder: h.Dir}); err != nil {
 		return err
 	}
 	defer m.to.Close()

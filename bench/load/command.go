@@ -1,24 +1,20 @@
-// Command load measures real granary processes under load, on one node and on three: CPU time per operation
-// of all server processes, throughput, latency, memory and start-up. It also measures the speed of the
-// simulator. Writes are durable, as by default. The results go to a Markdown table and CSV files, with a
-// description of the machine.
+// Package load implements "bench load", which measures one node and three nodes under load: server CPU time
+// per operation, throughput, latency, memory and start-up time. Writes are durable, as they are by default.
+// It also measures the speed of the simulator. The results are written as Markdown and CSV.
 //
-// With -before or -garage it measures several binaries in turns, and prints ratios.
-package main
+// With -before or -garage it alternates between several binaries and prints the ratios of their results.
+package load
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
-	"os"
-	"os/signal"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"granary/bench/cluster"
+	"granary/bench/harness"
 	"granary/bench/report"
 )
 
@@ -43,10 +39,9 @@ var (
 // bench is one run.
 type bench struct {
 	plan
+	harness  *harness.Harness
 	binary   string
-	keep     bool   // keep data and logs at the end
-	folder   string // for data
-	unsigned bool   // bodies are not covered by the signature
+	unsigned bool // bodies are not covered by the signature
 	only     string
 	results  results
 
@@ -56,29 +51,23 @@ type bench struct {
 	garage    bool // the binary is Garage
 }
 
-func main() {
-	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, "load:", err)
-		os.Exit(1)
+// Main runs the load subcommand.
+func Main(ctx context.Context, h *harness.Harness) (err error) {
+	b := &bench{plan: wholePlan, harness: h, counts: []int{1, 16}}
+	quick := h.Flags.Bool("quick", false, "measure for about a minute only, with rough results")
+	h.GranaryFlag(&b.binary)
+	h.ResultsFlag()
+	h.Flags.StringVar(&b.only, "only", "", "measure only what contains one of these: three PUT 4 KiB,one GET")
+	var before, garage string
+	h.ProgramFlag(&before, "before", "", "`path` of an older granary binary to compare with")
+	h.ProgramFlag(&garage, "garage", "", "`path` of a Garage 2 binary to compare with")
+	rounds := h.Flags.Int("rounds", 3, "with -before or -garage: turns of each binary")
+	clients := h.Flags.Int("clients", 0, "number of concurrent clients; 0: 1, then 16")
+	perCell := h.Flags.Duration("time", 0, "duration of one measurement (5s)")
+	h.Flags.BoolVar(&b.unsigned, "unsigned", false, "do not sign bodies")
+	if err := h.Setup(ctx); err != nil {
+		return err
 	}
-}
-
-func run() (err error) {
-	b := &bench{plan: wholePlan, counts: []int{1, 16}}
-	quick := flag.Bool("quick", false, "measure for about a minute only, with rough results")
-	out := flag.String("out", "bench/results", "folder of the results; empty: only print them")
-	parent := flag.String("folder", "",
-		"folder for data, on the disk that is to be measured (the temporary folder)")
-	flag.StringVar(&b.binary, "granary", "bin/granary", "path of the binary")
-	flag.StringVar(&b.only, "only", "", "measure only what contains one of these: three PUT 4 KiB,one GET")
-	before := flag.String("before", "", "path of an older binary: measure both in turns, and print ratios")
-	garage := flag.String("garage", "", "path of Garage 2: measure both in turns, and print ratios")
-	rounds := flag.Int("rounds", 3, "with -before or -garage: turns of each binary")
-	clients := flag.Int("clients", 0, "number of concurrent clients; 0: 1, then 16")
-	perCell := flag.Duration("time", 0, "duration of one measurement (5s)")
-	flag.BoolVar(&b.keep, "keep", false, "keep data folders and logs")
-	flag.BoolVar(&b.unsigned, "unsigned", false, "do not sign bodies")
-	flag.Parse()
 	if *quick {
 		b.plan = quickPlan
 	}
@@ -86,30 +75,17 @@ func run() (err error) {
 	if *clients > 0 {
 		b.counts = []int{*clients}
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
-	if b.binary, err = filepath.Abs(b.binary); err != nil {
-		return err
-	}
-	if b.folder, err = os.MkdirTemp(*parent, "granary-load-"); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, b.remove(b.folder)) }()
-	b.results.quick = *quick
-	if b.results.machine, err = report.Machine(ctx, b.folder); err != nil {
-		return err
-	}
-	fmt.Println(b.results.machine)
-	if *before != "" || *garage != "" {
-		return b.compare(ctx, *before, *garage, *rounds, *out)
+	b.results.quick, b.results.machine = *quick, h.Machine
+	if before != "" || garage != "" {
+		return b.compare(ctx, before, garage, *rounds)
 	}
 	for _, part := range []func(context.Context) error{b.one, b.three, b.startUp, b.simulator} {
 		if err := part(ctx); err != nil {
 			return err
 		}
 	}
-	if *out != "" {
-		err = b.results.write(*out)
+	if h.ResultsDir != "" {
+		err = b.results.write(h.ResultsDir)
 	}
 	if n := b.results.failed; n > 0 {
 		err = errors.Join(err, fmt.Errorf("%d operations failed", n))
@@ -157,21 +133,12 @@ func (b *bench) store(ctx context.Context, name string, start starter) error {
 	if !b.wanted(name) {
 		return nil
 	}
-	o := cluster.Options{Binary: b.binary, Folder: filepath.Join(b.folder, name)}
+	o := cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir, name)}
 	c, err := start(o)
 	if err != nil {
 		return err
 	}
 	s := &store{bench: b, name: name, cluster: c}
 	err = s.measureAll(ctx)
-	return errors.Join(err, c.Close(), b.remove(o.Folder))
-}
-
-// remove removes a folder, unless everything is kept.
-func (b *bench) remove(folder string) error {
-	if b.keep {
-		fmt.Println("kept:", folder)
-		return nil
-	}
-	return os.RemoveAll(folder)
+	return errors.Join(err, c.Close(), b.harness.Remove(o.Folder))
 }

@@ -1,0 +1,17 @@
+package main
+
+import (
+	"granary/bench/clients"
+	"granary/bench/harness"
+	"granary/bench/mail"
+	"granary/bench/mail/compare"
+)
+
+// These subcommands use network namespaces or Debian's Dovecot.
+func init() {
+	commands = append(commands, []harness.Command{
+		{Name: "clients", Main: clients.Main, Summary: "test popular S3 and mail clients, and third-party test suites"},
+		{Name: "mail", Main: mail.Main, Summary: "measure IMAP and LMTP, side by side with Dovecot"},
+		{Name: "mail-compare", Main: compare.Main, Summary: "compare the MIME parsing of [FILE...] with Dovecot's"},
+	}...)
+}
