@@ -10,7 +10,7 @@ import (
 
 	"granary/core/layout"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/netsim"
 	"granary/sim/stopwatch"
 	"granary/sim/world"
@@ -124,7 +124,7 @@ func large() *cluster {
 	for _, m := range c.Machines {
 		c.on(m, func(ctx context.Context) {
 			for some := range slices.Chunk(rows, 500) {
-				check(m.Node.Tables().Apply(ctx, table.GlobalPK(), some))
+				check(m.Node.Tables().Apply(ctx, replica.GlobalPK(), some))
 			}
 		})
 	}
@@ -134,7 +134,7 @@ func large() *cluster {
 }
 
 // bucketRows returns the rows of so many buckets, and of an access key for each hundred.
-func bucketRows(n int) (rows []table.Row) {
+func bucketRows(n int) (rows []replica.Row) {
 	c := form(1, 1e12, "source")
 	defer c.Close()
 	c.on(c.Machines[0], func(ctx context.Context) {
@@ -147,9 +147,9 @@ func bucketRows(n int) (rows []table.Row) {
 		}
 		for _, saved := range must(store.Save(ctx)) {
 			value := saved.Row[2 : len(saved.Row)-4] // without the kind, version and checksum of codec.Seal
-			row := table.Row{Table: table.Bucket, Sort: []byte(saved.Bucket), Value: value}
+			row := replica.Row{Table: replica.Bucket, Sort: []byte(saved.Bucket), Value: value}
 			if saved.Bucket == "" {
-				row.Table, row.Sort = table.Key, []byte(saved.Key)
+				row.Table, row.Sort = replica.Key, []byte(saved.Key)
 			}
 			rows = append(rows, row)
 		}

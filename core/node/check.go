@@ -18,7 +18,6 @@ import (
 	"granary/core/service/verify"
 	"granary/core/store/block"
 	"granary/core/store/k2v"
-	"granary/core/store/table"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
@@ -85,7 +84,7 @@ func (s Stopped) Check(ctx context.Context) (*Report, error) {
 	s.records(report)
 	for id, n := range replica.Check(s.KV, &rows.registry, report.Fault) {
 		if n > 0 {
-			report.Rows = append(report.Rows, TableRows{rows.registry.Name(table.ID(id)), n})
+			report.Rows = append(report.Rows, TableRows{rows.registry.Name(replica.ID(id)), n})
 		}
 	}
 	rows.items.Check(s.KV, report.Fault)

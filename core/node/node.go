@@ -42,6 +42,7 @@ import (
 	"granary/core/store/k2v"
 	"granary/core/store/object"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Local keys of this package.
@@ -269,7 +270,7 @@ func (n *Node) stored() (sum uint64, err error) {
 
 // rows are the tables of every node.
 type rows struct {
-	registry table.Registry
+	registry replica.Registry
 	objects  *object.Rows
 	blocks   *block.Rows
 	buckets  *bucket.Rows

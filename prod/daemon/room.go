@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"granary/core/lib/kv"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/prod/diskfs"
 )
 
@@ -48,5 +48,5 @@ func (r *room) ask() error {
 	if free > 0 || inside > 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: nothing is free beside the reserve: free space on %s", table.ErrFull, r.path)
+	return fmt.Errorf("%w: nothing is free beside the reserve: free space on %s", replica.ErrFull, r.path)
 }

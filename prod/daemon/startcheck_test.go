@@ -14,7 +14,7 @@ import (
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keysum"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/prod/bolt"
 )
@@ -64,7 +64,7 @@ func TestStartCorrectsFlippedName(t *testing.T) {
 	var key []byte
 	_, err := bolt.Check(path, bolt.Options{}, func(r kv.Reader) error {
 		for _, k := range kv.Keys(r, []byte{rowkey.First}, nil) {
-			if table.ID(rowkey.Table(k)) == table.Object && bytes.HasSuffix(k, []byte("large")) {
+			if replica.ID(rowkey.Table(k)) == replica.Object && bytes.HasSuffix(k, []byte("large")) {
 				key = k
 			}
 		}

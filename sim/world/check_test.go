@@ -13,7 +13,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
 	"granary/core/node"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )
 
@@ -60,10 +60,10 @@ func find(t *testing.T, r kv.Reader, prefix string) (key, value []byte) {
 }
 
 // rowOf returns the nth row of a table.
-func rowOf(t *testing.T, r kv.Reader, id table.ID, n int) (key, value []byte) {
+func rowOf(t *testing.T, r kv.Reader, id replica.ID, n int) (key, value []byte) {
 	t.Helper()
 	r.Ascend([]byte{rowkey.First}, nil, func(k, v []byte) bool {
-		if table.ID(k[3]) == id {
+		if replica.ID(k[3]) == id {
 			if n--; n < 0 {
 				key, value = bytes.Clone(k), bytes.Clone(v)
 			}
@@ -83,17 +83,17 @@ var damages = []struct {
 	spoil func(t *testing.T, w kv.Writer)
 }{
 	{"a bit of a row", "object row", func(t *testing.T, w kv.Writer) {
-		k, v := rowOf(t, w, table.Object, 0)
+		k, v := rowOf(t, w, replica.Object, 0)
 		v[len(v)/2] ^= 1
 		w.Put(k, v)
 	}},
 	{"a row of another table", "stored as content row", func(t *testing.T, w kv.Writer) {
-		k, _ := rowOf(t, w, table.Object, 0)
-		_, v := rowOf(t, w, table.Content, 0)
+		k, _ := rowOf(t, w, replica.Object, 0)
+		_, v := rowOf(t, w, replica.Content, 0)
 		w.Put(k, v)
 	}},
 	{"a row under another prefix", "its partition key's is", func(t *testing.T, w kv.Writer) {
-		k, v := rowOf(t, w, table.Object, 0)
+		k, v := rowOf(t, w, replica.Object, 0)
 		k[1] ^= 1
 		w.Put(k, v)
 	}},
@@ -101,19 +101,19 @@ var damages = []struct {
 		w.Put([]byte{rowkey.First, 0, 0, 200, 1}, []byte("x"))
 	}},
 	{"a key that is too short", "a key of 5 bytes", func(t *testing.T, w kv.Writer) {
-		w.Put([]byte{rowkey.First, 0, 0, byte(table.Object), 1}, []byte("x"))
+		w.Put([]byte{rowkey.First, 0, 0, byte(replica.Object), 1}, []byte("x"))
 	}},
 	{"a missing payload", "parts of it are missing", func(t *testing.T, w kv.Writer) {
-		k, _ := rowOf(t, w, table.Content, 0)
+		k, _ := rowOf(t, w, replica.Content, 0)
 		w.Delete(k)
 	}},
 	{"another payload", "its payload of", func(t *testing.T, w kv.Writer) {
-		k, _ := rowOf(t, w, table.Content, 0)
-		_, v := rowOf(t, w, table.Content, 1)
+		k, _ := rowOf(t, w, replica.Content, 0)
+		_, v := rowOf(t, w, replica.Content, 1)
 		w.Put(k, v)
 	}},
 	{"a lost row", "digests are not those of the rows", func(t *testing.T, w kv.Writer) {
-		k, _ := rowOf(t, w, table.Object, 0)
+		k, _ := rowOf(t, w, replica.Object, 0)
 		w.Delete(k)
 	}},
 	{"a digest that cannot be read", "a digest that cannot be read", func(t *testing.T, w kv.Writer) {
@@ -121,7 +121,7 @@ var damages = []struct {
 		w.Put(k, []byte("?"))
 	}},
 	{"a lost item", "counted {Entries:5", func(t *testing.T, w kv.Writer) {
-		k, _ := rowOf(t, w, table.K2VItem, 0)
+		k, _ := rowOf(t, w, replica.K2VItem, 0)
 		w.Delete(k)
 	}},
 	{"a lost count", "its items were not counted", func(t *testing.T, w kv.Writer) {

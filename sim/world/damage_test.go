@@ -7,7 +7,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/node"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -40,7 +40,7 @@ func TestFlippedRowKeyGivesNoStaleRead(t *testing.T) {
 		overwriteWithoutThird(t, w, c)
 		w.Crash(b)
 		w.mustRun(t, time.Second)
-		key := a.rowsOf(table.Object)[0]
+		key := a.rowsOf(replica.Object)[0]
 		a.kv.FlipKeyBitFrom(key, chooseBit(8*len(key)-7)) // in the object's name
 		w.Boot(late)
 		w.mustRun(t, time.Second)
@@ -104,7 +104,7 @@ func TestStatusWarnsOfUnreadableRows(t *testing.T) {
 	w, c := newBucket(t, 1)
 	a := w.Machines[0]
 	c.expect(200, "PUT", "/photos/k", []byte("meow"))
-	a.kv.FlipBitFrom(a.rowsOf(table.Object)[0], chooseBit(77))
+	a.kv.FlipBitFrom(a.rowsOf(replica.Object)[0], chooseBit(77))
 	w.within(t, func(ctx context.Context) error {
 		return w.On(ctx, a, func(_ context.Context, n *node.Node) error { return n.Tables().EnsureScrub() })
 	})

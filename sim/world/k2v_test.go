@@ -25,7 +25,7 @@ import (
 	"granary/core/s3/cors"
 	"granary/core/store/bucket"
 	items "granary/core/store/k2v"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/netsim"
 	"granary/sim/inventory"
 	"granary/sim/sched"
@@ -492,8 +492,8 @@ func TestK2VClockFarAhead(t *testing.T) {
 		var wrote error
 		w.within(t, func(ctx context.Context) error {
 			return w.On(ctx, m, func(ctx context.Context, n *node.Node) error {
-				err := n.Tables().Change(ctx, func(rows func([]byte) *table.Tx) error {
-					rows(table.GlobalPK()).Records().Put([]byte("\x01k2v/clock"),
+				err := n.Tables().Change(ctx, func(rows func([]byte) *replica.Tx) error {
+					rows(replica.GlobalPK()).Records().Put([]byte("\x01k2v/clock"),
 						binary.BigEndian.AppendUint64(nil, ahead))
 					return nil
 				})

@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -92,13 +93,13 @@ func (f *collecting) collectedBut(stay int) {
 		}
 		left = 0
 		for _, m := range f.Machines {
-			left += len(m.items()) + len(m.rowsOf(table.K2VIndex)) - 2*stay
+			left += len(m.items()) + len(m.rowsOf(replica.K2VIndex)) - 2*stay
 		}
 	}
 }
 
 // copies returns the items of a node in the form in which they are sent to another one.
-func (f *collecting) copies(m *Machine) (pk []byte, rows []table.Row) {
+func (f *collecting) copies(m *Machine) (pk []byte, rows []replica.Row) {
 	f.Helper()
 	for _, k := range m.items() {
 		var stored struct {
@@ -113,17 +114,17 @@ func (f *collecting) copies(m *Machine) (pk []byte, rows []table.Row) {
 		}
 		const head, pkLen = 4, 16 + 32
 		pk = k[head : head+pkLen]
-		rows = append(rows, table.Row{Table: table.K2VItem, Sort: k[head+pkLen:], Value: stored.Row})
+		rows = append(rows, replica.Row{Table: replica.K2VItem, Sort: k[head+pkLen:], Value: stored.Row})
 	}
 	return pk, rows
 }
 
 // bring lets every node merge old copies.
-func (f *collecting) bring(pk []byte, rows []table.Row) {
+func (f *collecting) bring(pk []byte, rows []replica.Row) {
 	f.Helper()
 	for _, m := range f.Machines {
 		f.do("late copy", func(ctx context.Context) error {
-			err := m.Node.Tables().Change(ctx, func(of func([]byte) *table.Tx) error {
+			err := m.Node.Tables().Change(ctx, func(of func([]byte) *replica.Tx) error {
 				return of(pk).ApplyRows(rows)
 			})
 			if errors.Is(err, quorum.ErrTooOld) {

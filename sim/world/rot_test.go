@@ -9,18 +9,18 @@ import (
 	"time"
 
 	k2v "granary/core/api/k2v/client"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/sched"
 )
 
 // items returns the local keys of the K2V items on the machine.
-func (m *Machine) items() [][]byte { return m.rowsOf(table.K2VItem) }
+func (m *Machine) items() [][]byte { return m.rowsOf(replica.K2VItem) }
 
 // rowsOf returns the local keys of the rows of a table on the machine.
-func (m *Machine) rowsOf(id table.ID) (keys [][]byte) {
+func (m *Machine) rowsOf(id replica.ID) (keys [][]byte) {
 	m.kv.Reader().Ascend([]byte{rowkey.First}, nil, func(k, _ []byte) bool {
-		if table.ID(k[3]) == id {
+		if replica.ID(k[3]) == id {
 			keys = append(keys, slices.Clone(k))
 		}
 		return true

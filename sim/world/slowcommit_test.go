@@ -7,7 +7,7 @@ import (
 	"time"
 
 	k2v "granary/core/api/k2v/client"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/netsim"
 )
 
@@ -36,7 +36,7 @@ func TestK2VWriteLeavesAStalledCoordinator(t *testing.T) {
 		_, err := items.Insert(ctx, "pk", "sk", "", k2v.Value("value"))
 		return err
 	})
-	if took := w.Sched.Now() - began; took >= table.WriteTimeout {
+	if took := w.Sched.Now() - began; took >= replica.WriteTimeout {
 		t.Errorf("the write took %v", took)
 	}
 }

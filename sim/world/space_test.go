@@ -8,6 +8,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 func (c *client) fullness() admin.Fullness {
@@ -85,7 +86,7 @@ func TestRepairAtCapacity(t *testing.T) {
 	}
 	small.Disk.FlipBit(damaged, 9)
 	draws := []uint64{0, 300}
-	small.kv.FlipBitFrom(small.rowsOf(table.Content)[0],
+	small.kv.FlipBitFrom(small.rowsOf(replica.Content)[0],
 		func() (n uint64) { n, draws = draws[0], draws[1:]; return })
 	for _, want := range []int{2, 0} {
 		r := c.verify(`{"full":true}`)

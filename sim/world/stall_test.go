@@ -19,6 +19,7 @@ import (
 	"granary/core/store/table"
 	"granary/core/store/table/gc"
 	"granary/core/store/table/repair"
+	"granary/core/store/table/replica"
 	"granary/netsim"
 )
 
@@ -152,7 +153,7 @@ func TestLosersAfterCollection(t *testing.T) {
 	c.do("PUT", "/photos/old", nil)
 	c.do("DELETE", "/photos/old", nil)
 	w.mustRun(t, time.Second)
-	collected := func(m *Machine) bool { return len(m.rowsOf(table.Object)) == 0 }
+	collected := func(m *Machine) bool { return len(m.rowsOf(replica.Object)) == 0 }
 	for !slices.ContainsFunc(w.Machines, collected) && w.Sched.Now() < 10*time.Minute {
 		w.mustRun(t, 100*time.Millisecond)
 	}

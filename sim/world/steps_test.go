@@ -12,7 +12,7 @@ import (
 	"granary/core/layout"
 	"granary/core/service/rebalance"
 	"granary/core/store/block"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -21,7 +21,7 @@ import (
 func (m *Machine) votes(t *testing.T) (votes map[string]bool, voter bool) {
 	t.Helper()
 	votes = map[string]bool{}
-	err := m.Node.Tables().Local(nil, func(r *table.Reader) error {
+	err := m.Node.Tables().Local(nil, func(r *replica.Reader) error {
 		g, ok := migration.ReadGuard(r.Records())
 		voter = ok && !g.Replacement && !g.Unverified
 		r.Records().Ascend([]byte("\x01register/"), []byte("\x01register0"), func(k, _ []byte) bool {
@@ -155,7 +155,7 @@ func TestLayoutOfStoppedProposer(t *testing.T) {
 	}
 	next := others[0].Node.Cluster().LayoutNumber() + 1
 	accepted := func(m *Machine) (all bool) {
-		err := m.Node.Tables().Local(nil, func(r *table.Reader) error {
+		err := m.Node.Tables().Local(nil, func(r *replica.Reader) error {
 			vote := r.Records().Get(fmt.Appendf(nil, "\x01register/layout/%d", next))
 			all = len(vote) > layout.DefaultParams().Partitions // an accepted value, not only a promise
 			return nil

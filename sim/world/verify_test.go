@@ -21,8 +21,8 @@ import (
 	"granary/core/service/verify"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
 	"granary/core/store/table/repair"
+	"granary/core/store/table/replica"
 	"granary/netsim"
 )
 
@@ -105,7 +105,7 @@ func TestVerifyFindsDamage(t *testing.T) {
 	}
 
 	draws := []uint64{0, 300} // the first record from the key on, and the bit
-	m[2].kv.FlipBitFrom(m[2].rowsOf(table.Content)[0],
+	m[2].kv.FlipBitFrom(m[2].rowsOf(replica.Content)[0],
 		func() (n uint64) { n, draws = draws[0], draws[1:]; return })
 	m[1].Disk.FlipBit(once, 9)
 	m[0].Disk.BreakSector(twice)
@@ -319,10 +319,10 @@ func TestVerifyNeedsObjectRow(t *testing.T) {
 	c.store("k", 10)
 	w.mustRun(t, time.Minute)
 	m := w.Machines[2]
-	key := m.rowsOf(table.Object)[0]
+	key := m.rowsOf(replica.Object)[0]
 	w.within(t, func(ctx context.Context) error {
 		return w.On(ctx, m, func(ctx context.Context, n *node.Node) error {
-			return n.Tables().Change(ctx, func(rows func([]byte) *table.Tx) error {
+			return n.Tables().Change(ctx, func(rows func([]byte) *replica.Tx) error {
 				rows(key).Records().Delete(key)
 				return nil
 			})

@@ -8,7 +8,7 @@ import (
 	"granary/core/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
-	"granary/core/store/table"
+	"granary/core/store/table/merkle"
 )
 
 // fakeUsages gives every bucket the same usage.
@@ -16,7 +16,7 @@ type fakeUsages struct{ err error }
 
 func (f *fakeUsages) Usage(context.Context, bucket.BucketID) (quota.Usage, error) {
 	objects := object.Usage{Objects: 2, Versions: 3, Bytes: 30, Uploads: 1, UploadBytes: 4, Metadata: 500}
-	return quota.Usage{Usage: objects, Items: table.Usage{Count: 6, Bytes: 70, Metadata: 8000}}, f.err
+	return quota.Usage{Usage: objects, Items: merkle.Usage{Count: 6, Bytes: 70, Metadata: 8000}}, f.err
 }
 
 // A bucket and the status tell how full they are. If the replicas do not answer, they say so, and the rest.

@@ -21,7 +21,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 const (
@@ -80,12 +80,12 @@ func (m *Monitor) Start(g *rt.Group) {
 
 func (m *Monitor) used() int64 { return m.Blocks.Used() + m.metadata.Load() }
 
-// Room returns an error that wraps table.ErrFull if the node holds as much as its capacity. Writes in
-// progress may exceed it. Room does not wait.
+// Room returns an error that wraps replica.ErrFull if the node's data has reached its capacity. Writes in
+// progress may exceed the capacity. It does not block.
 func (m *Monitor) Room() error {
 	if limit := m.limit.Load(); limit > 0 && m.used() >= limit {
 		return fmt.Errorf("%w: the node has reached its capacity of %d bytes: see granary usage",
-			table.ErrFull, limit)
+			replica.ErrFull, limit)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
-	"granary/core/store/table"
+	"granary/core/store/table/merkle"
 )
 
 // Objects is what quotas need of objects; *object.Store implements it.
@@ -24,7 +24,7 @@ type Objects interface {
 // Items is what quotas need of K2V items; *k2v.Store implements it.
 type Items interface {
 	// Usage returns the usage of the items of a bucket.
-	Usage(context.Context, bucket.BucketID) (table.Usage, error)
+	Usage(context.Context, bucket.BucketID) (merkle.Usage, error)
 }
 
 // Buckets is what quotas need of buckets; *bucket.Store implements it.

@@ -11,7 +11,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
-	"granary/core/store/table"
+	"granary/core/store/table/merkle"
 	"granary/sim/sched"
 )
 
@@ -44,8 +44,8 @@ func (w *town) Head(_ context.Context, b bucket.BucketID, k object.Key, _ string
 // noItems is a store without K2V items.
 type noItems struct{}
 
-func (noItems) Usage(context.Context, bucket.BucketID) (table.Usage, error) {
-	return table.Usage{}, nil
+func (noItems) Usage(context.Context, bucket.BucketID) (merkle.Usage, error) {
+	return merkle.Usage{}, nil
 }
 
 func (w *town) QuotaOf(bucket.KeyID) (q bucket.Quota, owned []bucket.BucketID, err error) {

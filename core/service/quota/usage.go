@@ -6,13 +6,13 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
-	"granary/core/store/table"
+	"granary/core/store/table/merkle"
 )
 
 // Usage is the usage of a bucket: its objects and its K2V items.
 type Usage struct {
 	object.Usage
-	Items table.Usage
+	Items merkle.Usage
 }
 
 // Add returns the usage of two buckets together.

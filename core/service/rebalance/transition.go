@@ -16,6 +16,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )
 
@@ -26,7 +27,7 @@ const (
 	bytesPerSecond = 64 << 20
 	// lostWait is how long a replacement store waits before it copies: 1.5 times the longest deadline. By
 	// then every operation that counted an answer of the lost store is decided.
-	lostWait = table.WriteTimeout * 3 / 2
+	lostWait = replica.WriteTimeout * 3 / 2
 	// dropMax is how many rows one transaction drops, dropPause the pause between two.
 	dropMax   = 256
 	dropPause = 10 * time.Millisecond

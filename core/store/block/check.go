@@ -9,7 +9,7 @@ import (
 
 	"granary/core/lib/kv"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // CheckRecord verifies a record of this package in a store at rest. known is false if it is of another
@@ -77,7 +77,7 @@ func (c *Checker) Run(ctx context.Context) (Inventory, error) {
 		return found, err
 	}
 	var last Hash
-	c.Rows.refs.Each(c.KV, func(at table.Address, v refRow) bool {
+	c.Rows.refs.Each(c.KV, func(at replica.Address, v refRow) bool {
 		h := Hash(at.PK)
 		if v.live() && c.Owned != nil && !c.Owned(v.ref(at.Sort)) {
 			c.Fault("block %v: its owner %x is gone, of object %q", h, at.Sort, v.Key)

@@ -21,6 +21,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/array"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/netsim"
 	"granary/sim/disk"
 	simnet "granary/sim/net"
@@ -165,7 +166,7 @@ func (h *testNode) compose(tr rpc.Transport) {
 		return rpc.Route{}, false
 	}})
 	group := rt.NewGroup(h.env, h.env.Background())
-	reg := &table.Registry{}
+	reg := &replica.Registry{}
 	rows := block.RegisterTables(reg)
 	engine := quorum.New(h.env, group)
 	h.jobs = job.NewRegistry(h.env)

@@ -7,7 +7,7 @@ import (
 	"errors"
 
 	"granary/core/lib/rpc"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Hash is the BLAKE3-256 of a block's uncompressed bytes, and its address.
@@ -22,7 +22,7 @@ func (h Hash) Compare(o Hash) int { return bytes.Compare(h[:], o[:]) }
 // Kinds of disk errors, for errors.Is.
 var (
 	ErrNotFound = rpc.RegisterError("block.not_found", errors.New("block not found"))
-	ErrDiskFull = table.ErrFull
+	ErrDiskFull = replica.ErrFull
 	ErrDisk     = rpc.RegisterError("block.disk", errors.New("disk error"))
 )
 

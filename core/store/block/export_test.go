@@ -6,7 +6,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/lib/kv"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Constants for tests outside the package.
@@ -44,8 +44,8 @@ func (s *Store) AwaitPending(ctx context.Context, pending ...Pending) error {
 }
 
 // RefRow is the row of an owner's reference here.
-func (s *Store) RefRow(h Hash, o Owner) (row table.Row, err error) {
-	err = s.tables.Local(h[:], func(r *table.Reader) error {
+func (s *Store) RefRow(h Hash, o Owner) (row replica.Row, err error) {
+	err = s.tables.Local(h[:], func(r *replica.Reader) error {
 		v, ok, err := s.rows.refs.Get(r, o[:])
 		if err == nil && !ok {
 			err = errors.New("no such reference")
@@ -59,6 +59,6 @@ func (s *Store) RefRow(h Hash, o Owner) (row table.Row, err error) {
 }
 
 // Keep stores a block here, as a call of its coordinator does.
-func (s *Store) Keep(ctx context.Context, h Hash, data []byte, ref table.Row, p migration.Plan) error {
+func (s *Store) Keep(ctx context.Context, h Hash, data []byte, ref replica.Row, p migration.Plan) error {
 	return s.keep(ctx, h, append(data, 0), func() {}, ref, p)
 }

@@ -10,6 +10,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/store/block"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/inventory"
 	"granary/sim/sched"
@@ -36,7 +37,7 @@ func (h *testNode) references() (n int) {
 }
 
 // refRow is a reference as a node has it.
-func (h *testNode) refRow(hash block.Hash, owner byte) (row table.Row) {
+func (h *testNode) refRow(hash block.Hash, owner byte) (row replica.Row) {
 	h.c.t.Helper()
 	h.must(func(_ context.Context, s *block.Store) (err error) {
 		row, err = s.RefRow(hash, block.Owner{owner})
@@ -79,8 +80,8 @@ func TestReferencesGo(t *testing.T) {
 		t.Errorf("a late block: %v", err)
 	}
 	err = b.do(func(ctx context.Context, _ *block.Store) error {
-		return b.rows.Change(ctx, func(rows func([]byte) *table.Tx) error {
-			_, err := rows(h[:]).Offer(table.Unsynced, []table.Row{late})
+		return b.rows.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+			_, err := rows(h[:]).Offer(replica.Unsynced, []replica.Row{late})
 			return err
 		})
 	})

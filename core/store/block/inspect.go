@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Inspect reads this node's copy of a block from its disk, and compares it with its hash. It returns nil if
@@ -15,7 +15,7 @@ import (
 func (s *Store) Inspect(ctx context.Context, h Hash) error {
 	return s.withHash(ctx, h, func() error {
 		kept := false
-		err := s.tables.Local(h[:], func(r *table.Reader) error {
+		err := s.tables.Local(h[:], func(r *replica.Reader) error {
 			live, err := s.rows.live(r)
 			kept = live && r.Records().Get(presentKey(h)) != nil
 			return err

@@ -12,7 +12,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // keyPresent is the prefix of the records of present blocks. The value is the stored size.
@@ -68,7 +68,7 @@ func (s *Store) present(h Hash) (ok bool, err error) {
 //
 // keep calls release once, as soon as it no longer needs stored. That is before the transaction, which cannot
 // be cancelled and would hold the caller's buffer for as long as the commit takes.
-func (s *Store) keep(ctx context.Context, h Hash, stored []byte, release func(), ref table.Row,
+func (s *Store) keep(ctx context.Context, h Hash, stored []byte, release func(), ref replica.Row,
 	p migration.Plan) error {
 	var once sync.Once
 	defer once.Do(release)
@@ -115,7 +115,7 @@ func (s *Store) discard(ctx context.Context, h Hash) error {
 }
 
 // refer stores a reference, durably, if the block is present and whole; else it fails with ErrNeedBody.
-func (s *Store) refer(ctx context.Context, h Hash, ref table.Row, p migration.Plan) error {
+func (s *Store) refer(ctx context.Context, h Hash, ref replica.Row, p migration.Plan) error {
 	return s.withHash(ctx, h, func() error {
 		have, err := s.intact(ctx, h)
 		if err != nil {
@@ -130,9 +130,9 @@ func (s *Store) refer(ctx context.Context, h Hash, ref table.Row, p migration.Pl
 
 // record commits the block's presence, unless size < 0, and then the reference, in one transaction. Presence
 // comes first, so that the merge of the reference does not queue a repair.
-func (s *Store) record(ctx context.Context, h Hash, size int, ref table.Row, p migration.Plan) error {
+func (s *Store) record(ctx context.Context, h Hash, size int, ref replica.Row, p migration.Plan) error {
 	was := false
-	err := s.tables.Change(ctx, func(rows func([]byte) *table.Tx) error {
+	err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		if _, err := migration.AdmitWrite(s.env, tx.Records(), p); err != nil {
 			return err
@@ -144,7 +144,7 @@ func (s *Store) record(ctx context.Context, h Hash, size int, ref table.Row, p m
 				return err
 			}
 		}
-		return s.tables.MergeUnvoted(tx, []table.Row{ref})
+		return s.tables.MergeUnvoted(tx, []replica.Row{ref})
 	})
 	if err == nil {
 		s.arrived(h, nil)
@@ -152,7 +152,7 @@ func (s *Store) record(ctx context.Context, h Hash, size int, ref table.Row, p m
 			s.resync.dequeued()
 		}
 	}
-	refusal := (*table.Refusal)(nil)
+	refusal := (*replica.Refusal)(nil)
 	if errors.As(err, &refusal) && refusal.Code == RefDeleted || errors.Is(err, quorum.ErrTooOld) {
 		return fmt.Errorf("block %v: %w: %w", h, ErrReferenceDeleted, err)
 	}

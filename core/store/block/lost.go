@@ -11,7 +11,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 const (
@@ -67,7 +67,7 @@ func (s *Store) Lost(after Hash) ([]LostBlock, error) {
 	list = list[:min(len(list), LostMax)]
 	for i := range list {
 		b := &list[i]
-		err := s.tables.Local(b.Hash[:], func(r *table.Reader) error {
+		err := s.tables.Local(b.Hash[:], func(r *replica.Reader) error {
 			return s.rows.refs.Scan(r, nil, nil, func(owner []byte, v refRow) bool {
 				if v.live() {
 					b.Refs = append(b.Refs, v.ref(owner))
@@ -101,7 +101,7 @@ func (s *Store) MarkLost(ctx context.Context, hashes []Hash) ([]error, error) {
 		return nil, err
 	}
 	var at []Hash // by row
-	var rows []table.Row
+	var rows []replica.Row
 	for i, h := range hashes {
 		if why[i] != nil {
 			continue
@@ -128,8 +128,8 @@ func (s *Store) MarkLost(ctx context.Context, hashes []Hash) ([]error, error) {
 }
 
 // lostRows are this node's live references to a block, marked lost.
-func (s *Store) lostRows(h Hash) (rows []table.Row, err error) {
-	err = s.tables.Local(h[:], func(r *table.Reader) error {
+func (s *Store) lostRows(h Hash) (rows []replica.Row, err error) {
+	err = s.tables.Local(h[:], func(r *replica.Reader) error {
 		var failed error
 		err := s.rows.refs.Scan(r, nil, nil, func(owner []byte, v refRow) bool {
 			if !v.live() {
@@ -237,7 +237,7 @@ func (s *Store) seek(ctx context.Context, h Hash) (whole bool, err error) {
 // markLostRequest carries references that mark their blocks lost.
 type markLostRequest struct {
 	Hashes [][]byte       `cbor:"1,keyasint"`
-	Rows   []table.Row    `cbor:"2,keyasint"` // one for each
+	Rows   []replica.Row  `cbor:"2,keyasint"` // one for each
 	Plan   migration.Plan `cbor:"3,keyasint,omitzero"`
 }
 
@@ -248,7 +248,7 @@ type markLostResponse struct{}
 var methodMarkLost = rpc.NewMethod[markLostRequest, markLostResponse]("block.give_up", rpc.Meta)
 
 // sendLostMarks sends marks to the replicas of their blocks.
-func (s *Store) sendLostMarks(ctx context.Context, at []Hash, rows []table.Row) error {
+func (s *Store) sendLostMarks(ctx context.Context, at []Hash, rows []replica.Row) error {
 	return s.mark(ctx, at, func(ctx context.Context, to share) error {
 		req := &markLostRequest{Plan: to.plan}
 		for _, i := range to.at {
@@ -268,14 +268,14 @@ func (s *Store) handleMarkLost(ctx context.Context, _ rt.NodeID, req *markLostRe
 	if len(req.Rows) != len(hashes) {
 		return nil, fmt.Errorf("%d rows for %d blocks: %w", len(req.Rows), len(hashes), rpc.ErrMalformed)
 	}
-	return nil, s.changeMarked(ctx, hashes, req.Plan, func(tx *table.Tx, i int) error {
+	return nil, s.changeMarked(ctx, hashes, req.Plan, func(tx *replica.Tx, i int) error {
 		if tx.Records().Get(presentKey(hashes[i])) != nil {
 			return fmt.Errorf("block %v: %w", hashes[i], errHere)
 		}
 		if err := tx.ApplyRows(req.Rows[i : i+1]); err != nil {
 			return err
 		}
-		return s.rows.updateMarkedLost(tx, table.Address{PK: hashes[i][:]})
+		return s.rows.updateMarkedLost(tx, replica.Address{PK: hashes[i][:]})
 	})
 }
 

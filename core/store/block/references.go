@@ -2,7 +2,7 @@ package block
 
 import (
 	"granary/core/layout"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Reference is a live reference to a block.
@@ -14,7 +14,7 @@ type Reference struct {
 // References returns up to max live references on this node, in the order of the store, from a position on;
 // nil is the start. next is the position after them, nil at the end. A page may be empty before the end.
 func (s *Store) References(from []byte, max int) (page []Reference, next []byte, err error) {
-	next, err = s.rows.refs.Walk(s.tables.Store, from, max, func(at table.Address, row refRow) {
+	next, err = s.rows.refs.Walk(s.tables.Store, from, max, func(at replica.Address, row refRow) {
 		if !row.live() || len(at.Sort) != len(Owner{}) {
 			return
 		}

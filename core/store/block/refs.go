@@ -8,7 +8,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 var kindRef = codec.Register(0x40, 1, "block reference")
@@ -67,21 +67,21 @@ var ErrReferenceDeleted = rpc.RegisterError("block.given_up",
 
 // Rows are the registered tables of this package.
 type Rows struct {
-	refs *table.Table[refRow]
+	refs *replica.Table[refRow]
 	// store follows the references here. Set by New, before any row is merged.
 	store *Store
 }
 
 // RegisterTables adds this package's tables to a node's registry.
-func RegisterTables(r *table.Registry) *Rows {
+func RegisterTables(r *replica.Registry) *Rows {
 	rows := &Rows{}
-	rows.refs = table.Register(r, table.Def[refRow]{ID: table.BlockRef, Name: "block reference",
+	rows.refs = replica.Register(r, replica.Def[refRow]{ID: replica.BlockRef, Name: "block reference",
 		Kind:    kindRef,
 		Version: 1, PKLen: len(Hash{}), Join: refRow.Join, Live: refRow.live,
 		Newest: refRow.newest, Tombstone: func(r refRow) bool { return !r.live() }, OnCollect: rows.onCollect,
-		Validate: func(_ *table.Tx, _ table.Address, old *refRow, in refRow) error {
+		Validate: func(_ *replica.Tx, _ replica.Address, old *refRow, in refRow) error {
 			if old != nil && !old.live() && in.live() {
-				return &table.Refusal{Code: RefDeleted,
+				return &replica.Refusal{Code: RefDeleted,
 					Msg: "the upload that this block belongs to was aborted"}
 			}
 			return nil
@@ -91,7 +91,7 @@ func RegisterTables(r *table.Registry) *Rows {
 }
 
 // onMove updates the queues for a reference that moved to other nodes.
-func (r *Rows) onMove(tx *table.Tx, at table.Address, _ refRow) error {
+func (r *Rows) onMove(tx *replica.Tx, at replica.Address, _ refRow) error {
 	if r.store == nil {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (r *Rows) onMove(tx *table.Tx, at table.Address, _ refRow) error {
 }
 
 // onCollect updates the queues for a reference that was collected on other nodes.
-func (r *Rows) onCollect(tx *table.Tx, at table.Address, was refRow) error {
+func (r *Rows) onCollect(tx *replica.Tx, at replica.Address, was refRow) error {
 	if r.store == nil || !was.live() {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (r *Rows) onCollect(tx *table.Tx, at table.Address, was refRow) error {
 }
 
 // onRepair updates the queues for a reference that was repaired. Its old value is not known.
-func (r *Rows) onRepair(tx *table.Tx, at table.Address, is *refRow) error {
+func (r *Rows) onRepair(tx *replica.Tx, at replica.Address, is *refRow) error {
 	switch {
 	case r.store == nil:
 		return nil
@@ -119,7 +119,7 @@ func (r *Rows) onRepair(tx *table.Tx, at table.Address, is *refRow) error {
 
 // referenceGone updates the queues for a reference that was deleted or removed. Without a live reference, the
 // block leaves the repair queue, and enters the delete queue if it is present.
-func (r *Rows) referenceGone(tx *table.Tx, at table.Address) error {
+func (r *Rows) referenceGone(tx *replica.Tx, at replica.Address) error {
 	h, w := Hash(at.PK), tx.Records()
 	live, err := r.anyRef(&tx.Reader, at.Sort, refRow.live)
 	if err != nil {
@@ -140,7 +140,7 @@ func (r *Rows) referenceGone(tx *table.Tx, at table.Address) error {
 
 // onMerge updates the queues in the transaction that merges a reference, whatever its origin. The first live
 // reference to an absent block queues its repair; the end of the last one queues its removal.
-func (r *Rows) onMerge(tx *table.Tx, at table.Address, old *refRow, _, joined refRow) error {
+func (r *Rows) onMerge(tx *replica.Tx, at replica.Address, old *refRow, _, joined refRow) error {
 	h, w := Hash(at.PK), tx.Records()
 	switch {
 	case r.store == nil:
@@ -168,7 +168,7 @@ func (r refRow) clearLost() refRow {
 
 // updateMarkedLost updates the block's entry in the repair queue: it is marked lost if all its live
 // references are.
-func (r *Rows) updateMarkedLost(tx *table.Tx, at table.Address) error {
+func (r *Rows) updateMarkedLost(tx *replica.Tx, at replica.Address) error {
 	h := Hash(at.PK)
 	why, needed := repairReason(tx.Records(), h)
 	if !needed {
@@ -186,7 +186,7 @@ func (r *Rows) updateMarkedLost(tx *table.Tx, at table.Address) error {
 }
 
 // clearLostRows are the rows that clear the lost marks on the references to a block.
-func (r *Rows) clearLostRows(at kv.Reader, h Hash) (rows []table.Row, err error) {
+func (r *Rows) clearLostRows(at kv.Reader, h Hash) (rows []replica.Row, err error) {
 	var failed error
 	err = r.refs.ScanAt(at, h[:], func(sort []byte, v refRow) bool {
 		if !v.live() || !v.lost() {
@@ -200,11 +200,11 @@ func (r *Rows) clearLostRows(at kv.Reader, h Hash) (rows []table.Row, err error)
 }
 
 // live reports whether the block whose rows r reads has a live reference.
-func (r *Rows) live(rows *table.Reader) (bool, error) { return r.anyRef(rows, nil, refRow.live) }
+func (r *Rows) live(rows *replica.Reader) (bool, error) { return r.anyRef(rows, nil, refRow.live) }
 
 // anyRef reports whether a reference to a block matches. The search begins at an owner, and wraps around.
 // References often change in order: a search from the first one would pass all changed ones, each time.
-func (r *Rows) anyRef(rows *table.Reader, from []byte, matches func(refRow) bool) (found bool, err error) {
+func (r *Rows) anyRef(rows *replica.Reader, from []byte, matches func(refRow) bool) (found bool, err error) {
 	visit := func(_ []byte, v refRow) bool {
 		found = matches(v)
 		return !found
@@ -216,7 +216,7 @@ func (r *Rows) anyRef(rows *table.Reader, from []byte, matches func(refRow) bool
 }
 
 // deleted is the row that marks an owner's reference deleted, whether the reference is known or not.
-func (r *Rows) deleted(o Owner, at hlc.Stamp) (table.Row, error) {
+func (r *Rows) deleted(o Owner, at hlc.Stamp) (replica.Row, error) {
 	return r.refs.Row(o[:], refRow{Deleted: at})
 }
 
@@ -227,7 +227,7 @@ func (r refRow) ref(owner []byte) Ref {
 	return ref
 }
 
-func (r *Rows) row(ref Ref) (table.Row, error) {
+func (r *Rows) row(ref Ref) (replica.Row, error) {
 	row := refRow{Bucket: ref.Bucket, Key: []byte(ref.Key), Part: ref.Part, Made: ref.Made}
 	if ref.Upload != [16]byte{} {
 		row.Upload = ref.Upload[:]

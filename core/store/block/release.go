@@ -11,7 +11,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 const (
@@ -135,15 +135,15 @@ func (s *Store) handleRelease(ctx context.Context, _ rt.NodeID, req *releaseRequ
 	if err != nil {
 		return nil, err
 	}
-	return nil, s.changeMarked(ctx, hashes, req.Plan, func(tx *table.Tx, _ int) error {
-		return s.tables.MergeUnvoted(tx, []table.Row{row})
+	return nil, s.changeMarked(ctx, hashes, req.Plan, func(tx *replica.Tx, _ int) error {
+		return s.tables.MergeUnvoted(tx, []replica.Row{row})
 	})
 }
 
 // changeMarked changes the rows of blocks in one transaction, which first checks the plan against the fence.
 func (s *Store) changeMarked(ctx context.Context, hashes []Hash, p migration.Plan,
-	change func(tx *table.Tx, i int) error) error {
-	return s.tables.Change(ctx, func(rows func([]byte) *table.Tx) error {
+	change func(tx *replica.Tx, i int) error) error {
+	return s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
 		for i, h := range hashes {
 			tx := rows(h[:])
 			if i == 0 {

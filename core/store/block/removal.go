@@ -7,7 +7,6 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/rt"
-	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -81,7 +80,7 @@ func (q *removal) step(ctx context.Context) (rest time.Duration, err error) {
 func (s *Store) remove(ctx context.Context, h Hash) (freed int64, err error) {
 	inside := func() error {
 		live := false
-		err := s.tables.Change(ctx, func(rows func([]byte) *table.Tx) (err error) {
+		err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 			tx := rows(h[:])
 			if live, err = s.rows.live(&tx.Reader); err != nil {
 				return err

@@ -7,7 +7,7 @@ import (
 
 	"granary/core/layout"
 	"granary/core/store/block"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/sched"
 )
@@ -34,7 +34,7 @@ func TestStoryRottenReference(t *testing.T) {
 	for i, b := range blocks {
 		h, owner := block.HashOf(b), block.Owner{byte(i + 1)}
 		p := layout.PrefixOf(h[:])
-		head := []byte{rowkey.First, byte(p >> 8), byte(p), byte(table.BlockRef)}
+		head := []byte{rowkey.First, byte(p >> 8), byte(p), byte(replica.BlockRef)}
 		row := slices.Concat(head, h[:], owner[:])
 		draws := []uint64{0, 77} // the first record from the row on, and the bit
 		late.kv.FlipBitFrom(row, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })

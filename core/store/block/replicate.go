@@ -13,7 +13,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // putTimeout bounds the sending of one block to one replica.
@@ -23,7 +23,7 @@ const putTimeout = 60 * time.Second
 type replication struct {
 	hash  Hash
 	owner Owner
-	row   table.Row // the reference
+	row   replica.Row // the reference
 	// raw is the stored form of the block, in the memory of held. Each call retains held. Both are nil if the
 	// reference is sent alone.
 	raw  []byte
@@ -113,7 +113,7 @@ func (s *Store) keepAt(ctx context.Context, c *replication, to rt.NodeID, p migr
 
 // send sends a block's stored form to another node: in stripes if the node is far, enough parallel
 // connections are free, and little else is on its way there; else whole.
-func (s *Store) send(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref table.Row,
+func (s *Store) send(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref replica.Row,
 	p migration.Plan) (err error) {
 	target, size := s.target(to), int64(len(raw))
 	if s.far(to) {

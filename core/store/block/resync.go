@@ -15,7 +15,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // ResyncJob is the name of the job that fetches missing blocks.
@@ -151,7 +151,7 @@ func (q *resync) survey(ctx context.Context, page []Hash) error {
 		return err
 	}
 	gone := 0
-	err = q.s.tables.Change(ctx, func(rows func([]byte) *table.Tx) error {
+	err = q.s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
 		for i, h := range page {
 			tx := rows(h[:])
 			if copies[i] > 0 && q.s.fits(tx.Records(), h) {
@@ -249,7 +249,7 @@ func (s *Store) needsRepair(h Hash) (needed bool, err error) {
 	if here, err := s.present(h); err != nil || here {
 		return false, err
 	}
-	err = s.tables.Local(h[:], func(r *table.Reader) error { needed, err = s.rows.live(r); return err })
+	err = s.tables.Local(h[:], func(r *replica.Reader) error { needed, err = s.rows.live(r); return err })
 	return needed, err
 }
 
@@ -281,7 +281,7 @@ func (s *Store) restore(ctx context.Context, h Hash, stored []byte) error {
 			return fmt.Errorf("store block %v: %w", h, err)
 		}
 		live, was, why := false, false, reasonNew
-		err := s.tables.Change(ctx, func(rows func([]byte) *table.Tx) (err error) {
+		err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 			tx := rows(h[:])
 			if live, err = s.rows.live(&tx.Reader); err != nil {
 				return err
@@ -310,7 +310,7 @@ func (s *Store) restore(ctx context.Context, h Hash, stored []byte) error {
 
 // recordPresent records a block as present. why is the reason of its repair; if it was marked lost, its
 // references are cleared of that.
-func (s *Store) recordPresent(tx *table.Tx, h Hash, size int, why reason) error {
+func (s *Store) recordPresent(tx *replica.Tx, h Hash, size int, why reason) error {
 	tx.Records().Put(presentKey(h), sizeRecord(size))
 	s.used.add(h, int64(size))
 	if why != reasonMarkedLost {

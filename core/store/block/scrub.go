@@ -12,7 +12,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // ScrubJob is the name of the job that verifies the disks.
@@ -361,7 +361,7 @@ func (c *scrub) confirmMissing(ctx context.Context, h Hash) error {
 func (s *Store) recordMissing(ctx context.Context, h Hash) error {
 	s.env.Warn("a block is damaged or missing and will be fetched again", "block", h)
 	s.env.Count("block_damaged_total", 1)
-	return s.tables.Change(ctx, func(rows func([]byte) *table.Tx) error {
+	return s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		live, err := s.rows.live(&tx.Reader)
 		if err != nil {
@@ -506,7 +506,7 @@ func (c *scrub) moveHome(ctx context.Context, part int, d Disk, h Hash, stored [
 // queue is missing.
 func (c *scrub) queueUnreferenced(ctx context.Context, h Hash) error {
 	live := false
-	err := c.s.tables.Local(h[:], func(r *table.Reader) (err error) {
+	err := c.s.tables.Local(h[:], func(r *replica.Reader) (err error) {
 		live, err = c.s.rows.live(r)
 		return err
 	})
@@ -522,7 +522,7 @@ func (c *scrub) queueUnreferenced(ctx context.Context, h Hash) error {
 func (c *scrub) checkUnknown(ctx context.Context, part int, d Disk, h Hash, stored []byte, whole bool) error {
 	s, now := c.s, c.s.wallMillis(0)
 	old, adopted, was := false, false, false
-	err := s.tables.Change(ctx, func(rows func([]byte) *table.Tx) error {
+	err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		w := tx.Records()
 		live, err := s.rows.live(&tx.Reader)

@@ -16,6 +16,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Topology tells the block store where blocks belong and how to reach their replicas.
@@ -105,7 +106,7 @@ type Store struct {
 
 type putRequest struct {
 	Hash Hash           `cbor:"1,keyasint"`
-	Ref  table.Row      `cbor:"2,keyasint"`
+	Ref  replica.Row    `cbor:"2,keyasint"`
 	Plan migration.Plan `cbor:"3,keyasint,omitzero"`
 }
 
@@ -258,7 +259,7 @@ func (s *Store) Refer(ctx context.Context, h Hash, ref Ref) error {
 }
 
 // newRefRow returns the row of a reference that is made now.
-func (s *Store) newRefRow(ctx context.Context, ref Ref) (row table.Row, err error) {
+func (s *Store) newRefRow(ctx context.Context, ref Ref) (row replica.Row, err error) {
 	if ref.Made, err = s.clock.Now(ctx); err != nil {
 		return row, err
 	}

@@ -8,7 +8,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 const (
@@ -32,7 +32,7 @@ type stripeRequest struct {
 	Size     int            `cbor:"3,keyasint"` // of the whole
 	Offset   int            `cbor:"4,keyasint"`
 	Data     []byte         `cbor:"5,keyasint"`
-	Ref      *table.Row     `cbor:"6,keyasint,omitempty"` // with the first stripe
+	Ref      *replica.Row   `cbor:"6,keyasint,omitempty"` // with the first stripe
 	Plan     migration.Plan `cbor:"7,keyasint,omitzero"`
 }
 
@@ -54,7 +54,7 @@ func (s *Store) far(peer rt.NodeID) bool {
 	return ok && rtt.Least >= farRTT
 }
 
-func (s *Store) sendStripes(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref table.Row,
+func (s *Store) sendStripes(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref replica.Row,
 	p migration.Plan) error {
 	transfer := s.env.Rand("block/transfer").Uint64()
 	var reqs []*stripeRequest
@@ -85,7 +85,7 @@ type transfer struct {
 	users int // calls in progress; under Store.lock, like all below
 	seen  []bool
 	left  int // bytes that have not arrived
-	ref   table.Row
+	ref   replica.Row
 
 	buf    *rt.Future[*Buffer]
 	result *rt.Future[struct{}]

@@ -10,7 +10,7 @@ import (
 	"granary/core/lib/kv/memkv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -46,7 +46,7 @@ func stripeRequests(h Hash, stored []byte, transfer uint64) (reqs []*stripeReque
 		reqs = append(reqs, &stripeRequest{Hash: h, Transfer: transfer, Size: len(stored), Offset: off,
 			Data: stored[off:min(off+stripeBytes, len(stored))]})
 	}
-	reqs[0].Ref = &table.Row{}
+	reqs[0].Ref = &replica.Row{}
 	return reqs
 }
 
@@ -121,7 +121,7 @@ func TestStrangePiecesAreRefused(t *testing.T) {
 		"behind the block":       func(r *stripeRequest) { r.Offset = 4 * stripeBytes },
 		"between two stripes":    func(r *stripeRequest) { r.Offset++ },
 		"too short":              func(r *stripeRequest) { r.Data = r.Data[1:] },
-		"a reference in between": func(r *stripeRequest) { r.Ref = &table.Row{} },
+		"a reference in between": func(r *stripeRequest) { r.Ref = &replica.Row{} },
 		"none at the beginning":  func(r *stripeRequest) { r.Offset = 0 },
 	} {
 		bad := *good

@@ -8,7 +8,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Saved is an access key with its secrets, or a bucket with its settings and grants, for a backup. One of Key
@@ -27,7 +27,7 @@ func (s *Store) Save(ctx context.Context) (all []Saved, err error) {
 	if err := s.tables.Fresh(ctx); err != nil {
 		return nil, err
 	}
-	err = s.tables.Local(table.GlobalPK(), func(r *table.Reader) error {
+	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
 		var failed error
 		add := func(one Saved, kind codec.Kind, row any) bool {
 			one.Row, failed = codec.Seal(kind, 1, row)

@@ -3,7 +3,7 @@ package bucket
 import (
 	"context"
 
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Consumer is a set of those who take the changes of a bucket's objects, see object.Store.Changes.
@@ -35,7 +35,7 @@ func (s *Store) SetConsumers(ctx context.Context, b Bucket, change func(Consumer
 
 // ConsumersOf returns who takes the changes of a bucket, as this node knows it.
 func (s *Store) ConsumersOf(b BucketID) (all Consumer, err error) {
-	failed := s.tables.Local(table.GlobalPK(), func(r *table.Reader) error {
+	failed := s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
 		all, err = s.rows.Consumers(r, b)
 		return err
 	})
@@ -44,8 +44,8 @@ func (s *Store) ConsumersOf(b BucketID) (all Consumer, err error) {
 
 // Consumers returns who takes the changes of a bucket, as this replica knows it. reader reads the transaction
 // of a write.
-func (r *Rows) Consumers(reader *table.Reader, b BucketID) (Consumer, error) {
-	g, _, err := r.writeLocks.Get(reader.Of(table.GlobalPK()), b[:])
+func (r *Rows) Consumers(reader *replica.Reader, b BucketID) (Consumer, error) {
+	g, _, err := r.writeLocks.Get(reader.Of(replica.GlobalPK()), b[:])
 	if err != nil || g.State == bucketGone {
 		return 0, err
 	}

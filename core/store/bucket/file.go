@@ -11,7 +11,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Limits of the files that every node has, in bytes.
@@ -98,7 +98,7 @@ func (s *Store) WriteFile(ctx context.Context, name string, data []byte) error {
 
 // Files returns the names of the files that this node knows whose names begin with prefix, in order.
 func (s *Store) Files(prefix string) (names []string, err error) {
-	err = s.tables.Local(table.GlobalPK(), func(r *table.Reader) error {
+	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.files.Scan(r, []byte(prefix), nil, func(name []byte, row fileRow) bool {
 			if !strings.HasPrefix(string(name), prefix) {
 				return false

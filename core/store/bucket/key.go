@@ -12,7 +12,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Key is an access key. Grants, policies and owners of buckets name its id, so the id stays when the secret
@@ -293,7 +293,7 @@ func (s *Store) forget(ctx context.Context, name string, id KeyID) error {
 
 // Keys lists the access keys this node knows, ordered by id.
 func (s *Store) Keys() (keys []Key, err error) {
-	err = s.tables.Local(table.GlobalPK(), func(r *table.Reader) error {
+	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.keys.Scan(r, nil, nil, func(id []byte, row keyRow) bool {
 			if k, ok := row.key(KeyID(id)); ok {
 				keys = append(keys, k)

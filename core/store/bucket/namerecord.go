@@ -13,7 +13,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 const (
@@ -157,7 +157,7 @@ func (s *Store) publish(ctx context.Context, name string, n nameRecord) error {
 	if err != nil {
 		return err
 	}
-	if err := s.tables.Apply(ctx, table.GlobalPK(), []table.Row{row}); err != nil {
+	if err := s.tables.Apply(ctx, replica.GlobalPK(), []replica.Row{row}); err != nil {
 		return err
 	}
 	s.group.Go("publish bucket", func(ctx context.Context) error {

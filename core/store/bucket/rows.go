@@ -13,6 +13,7 @@ import (
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 var kindBucket = codec.Register(0x50, 1, "bucket row")
@@ -135,27 +136,27 @@ func (g Grant) bits() (b uint8) {
 
 // Rows are the registered tables of this package.
 type Rows struct {
-	buckets    *table.Table[bucketRow]
-	keys       *table.Table[keyRow]
-	writeLocks *table.Table[writeLockRow]
-	files      *table.Table[fileRow]
-	tokens     *table.Table[tokenRow]
+	buckets    *replica.Table[bucketRow]
+	keys       *replica.Table[keyRow]
+	writeLocks *replica.Table[writeLockRow]
+	files      *replica.Table[fileRow]
+	tokens     *replica.Table[tokenRow]
 }
 
 // RegisterTables adds this package's tables to a node's registry.
-func RegisterTables(r *table.Registry) *Rows {
+func RegisterTables(r *replica.Registry) *Rows {
 	return &Rows{
-		buckets: table.Register(r, table.Def[bucketRow]{ID: table.Bucket, Name: "bucket", Kind: kindBucket,
+		buckets: replica.Register(r, replica.Def[bucketRow]{ID: replica.Bucket, Name: "bucket", Kind: kindBucket,
 			Version: 1,
 			PKLen:   1, Global: true, Join: bucketRow.Join, Stamp: bucketRow.stamp}),
-		keys: table.Register(r, table.Def[keyRow]{ID: table.Key, Name: "key", Kind: kindKey, Version: 1,
+		keys: replica.Register(r, replica.Def[keyRow]{ID: replica.Key, Name: "key", Kind: kindKey, Version: 1,
 			PKLen: 1, Global: true, Join: keyRow.Join, Stamp: keyRow.stamp}),
-		writeLocks: table.Register(r, table.Def[writeLockRow]{ID: table.WriteLock, Name: "write lock",
+		writeLocks: replica.Register(r, replica.Def[writeLockRow]{ID: replica.WriteLock, Name: "write lock",
 			Kind: kindWriteLock, Version: 1,
 			PKLen: 1, Global: true, Join: writeLockRow.Join}),
-		files: table.Register(r, table.Def[fileRow]{ID: table.File, Name: "file", Kind: kindFile, Version: 1,
+		files: replica.Register(r, replica.Def[fileRow]{ID: replica.File, Name: "file", Kind: kindFile, Version: 1,
 			PKLen: 1, Global: true, Join: fileRow.Join, Stamp: fileRow.stamp}),
-		tokens: table.Register(r, table.Def[tokenRow]{ID: table.Token, Name: "token", Kind: kindToken,
+		tokens: replica.Register(r, replica.Def[tokenRow]{ID: replica.Token, Name: "token", Kind: kindToken,
 			Version: 1, PKLen: 1, Global: true, Join: tokenRow.Join,
 			Stamp: func(t tokenRow) hlc.Stamp { return t.State.Stamp }}),
 	}

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"errors"
 
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Search chooses buckets. An empty text chooses all.
@@ -19,8 +19,8 @@ type Search struct {
 func (s *Store) Search(q Search) (found []Bucket, err error) {
 	var failed error
 	text, key := []byte(q.Text), []byte(q.Key)
-	err = s.tables.Local(table.GlobalPK(), func(r *table.Reader) error {
-		return s.rows.buckets.ScanRows(r, []byte(q.From), nil, func(raw table.Row) bool {
+	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
+		return s.rows.buckets.ScanRows(r, []byte(q.From), nil, func(raw replica.Row) bool {
 			if !bytes.Contains(raw.Sort, text) || !bytes.Contains(raw.Value, key) {
 				return true
 			}

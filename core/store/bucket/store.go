@@ -20,6 +20,7 @@ import (
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // confirmRate is how many negative answers of one kind are confirmed a second, for all requests that have
@@ -71,28 +72,28 @@ func New(c Config) *Store {
 		running: running{lock: c.Env.NewLock()}, group: c.Group, objects: c.Objects,
 		limiter:  limit.NewLimiter(c.Env, confirmRate, time.Second),
 		policies: &policies{lock: c.Env.NewLock(), parsed: map[policyText]*policy.Policy{}}}
-	tables.RegisterFetch("bucket", func(r *table.Reader, name []byte) ([]table.Row, error) {
+	tables.RegisterFetch("bucket", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
 		return one(rows.buckets.GetRow(r, name))
 	})
-	tables.RegisterFetch("key", func(r *table.Reader, id []byte) ([]table.Row, error) {
+	tables.RegisterFetch("key", func(r *replica.Reader, id []byte) ([]replica.Row, error) {
 		return one(rows.keys.GetRow(r, id))
 	})
-	tables.RegisterFetch("file", func(r *table.Reader, name []byte) ([]table.Row, error) {
+	tables.RegisterFetch("file", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
 		return one(rows.files.GetRow(r, name))
 	})
 	return s
 }
 
-func one(row table.Row, ok bool, err error) ([]table.Row, error) {
+func one(row replica.Row, ok bool, err error) ([]replica.Row, error) {
 	if !ok || err != nil {
 		return nil, err
 	}
-	return []table.Row{row}, nil
+	return []replica.Row{row}, nil
 }
 
 // local reads this node's copy of a row.
-func local[T any](s *Store, t *table.Table[T], sort string) (v T, err error) {
-	err = s.tables.Local(table.GlobalPK(), func(r *table.Reader) error {
+func local[T any](s *Store, t *replica.Table[T], sort string) (v T, err error) {
+	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
 		v, _, err = t.Get(r, []byte(sort))
 		return err
 	})
@@ -119,8 +120,8 @@ func newDecoded[T any](env rt.Env) *decoded[T] {
 }
 
 // local is the function local, for callers that only read the row.
-func (d *decoded[T]) local(s *Store, t *table.Table[T], sort string) (v T, err error) {
-	err = s.tables.Local(table.GlobalPK(), func(r *table.Reader) error {
+func (d *decoded[T]) local(s *Store, t *replica.Table[T], sort string) (v T, err error) {
+	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
 		row, ok, err := t.GetRow(r, []byte(sort))
 		if !ok || err != nil {
 			return err
@@ -148,7 +149,7 @@ func (d *decoded[T]) local(s *Store, t *table.Table[T], sort string) (v T, err e
 type stamped interface{ stamp() hlc.Stamp }
 
 // readQuorum reads a row from a quorum of the voters.
-func readQuorum[T any](ctx context.Context, s *Store, t *table.Table[T], fetch, sort string) (v T,
+func readQuorum[T any](ctx context.Context, s *Store, t *replica.Table[T], fetch, sort string) (v T,
 	err error) {
 	f, err := s.tables.FetchGlobal(ctx, fetch, []byte(sort), fmt.Sprintf("%s %q", fetch, sort))
 	if err != nil {
@@ -161,7 +162,7 @@ func readQuorum[T any](ctx context.Context, s *Store, t *table.Table[T], fetch, 
 
 // readForChange is readQuorum for a row that is to be changed. stamp is later than all timestamps in the row,
 // so that the change wins, whatever the clocks.
-func readForChange[T stamped](ctx context.Context, s *Store, t *table.Table[T], fetch, sort string) (v T,
+func readForChange[T stamped](ctx context.Context, s *Store, t *replica.Table[T], fetch, sort string) (v T,
 	stamp hlc.Stamp, err error) {
 	if v, err = readQuorum(ctx, s, t, fetch, sort); err == nil {
 		stamp, err = s.clock.After(ctx, v.stamp())
@@ -486,7 +487,7 @@ func (s *Store) changeBucket(ctx context.Context, b Bucket, set func(*bucketRow,
 
 // All lists the buckets this node knows, ordered by name.
 func (s *Store) All() (buckets []Bucket, err error) {
-	err = s.tables.Local(table.GlobalPK(), func(r *table.Reader) error {
+	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.buckets.Scan(r, nil, nil, func(name []byte, row bucketRow) bool {
 			if b, ok := row.bucket(string(name), s.policies); ok {
 				buckets = append(buckets, b)
@@ -533,7 +534,7 @@ func (b Bucket) Grant(id KeyID) (g Grant, ok bool) {
 	return Grant{Key: id}, false
 }
 
-func write[T any](ctx context.Context, s *Store, t *table.Table[T], sort string, v T) error {
+func write[T any](ctx context.Context, s *Store, t *replica.Table[T], sort string, v T) error {
 	row, err := t.Row([]byte(sort), v)
 	if err != nil {
 		return err
@@ -542,12 +543,12 @@ func write[T any](ctx context.Context, s *Store, t *table.Table[T], sort string,
 		return err
 	}
 	// Later requests to this node see the change, also if other nodes made up the majority.
-	return s.tables.Apply(ctx, table.GlobalPK(), []table.Row{row})
+	return s.tables.Apply(ctx, replica.GlobalPK(), []replica.Row{row})
 }
 
 // writeGlobal writes a row to a quorum of the voters, and sends it to all nodes.
-func (s *Store) writeGlobal(ctx context.Context, subject string, row table.Row) error {
-	_, err := s.tables.WriteOne(ctx, table.Write{Subject: fmt.Sprintf("%q", subject), PK: table.GlobalPK(),
-		Global: true, Items: []table.Item{{With: []table.Row{row}}}})
+func (s *Store) writeGlobal(ctx context.Context, subject string, row replica.Row) error {
+	_, err := s.tables.WriteOne(ctx, table.Write{Subject: fmt.Sprintf("%q", subject), PK: replica.GlobalPK(),
+		Global: true, Items: []table.Item{{With: []replica.Row{row}}}})
 	return err
 }

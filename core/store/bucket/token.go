@@ -12,7 +12,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Limits of tokens.
@@ -163,7 +163,7 @@ func (s *Store) Tokens() (all []Token, err error) {
 
 // scanTokens calls f for each token that was not deleted, with its hash.
 func (s *Store) scanTokens(f func(hash string, row tokenRow)) error {
-	return s.tables.Local(table.GlobalPK(), func(r *table.Reader) error {
+	return s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.tokens.Scan(r, nil, nil, func(hash []byte, row tokenRow) bool {
 			if row.State.Value.Live {
 				f(string(hash), row)

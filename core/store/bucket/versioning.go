@@ -7,7 +7,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Versioning says what becomes of the objects of a bucket when others replace them, or when they are deleted.
@@ -65,10 +65,10 @@ func (s *Store) publishWriteRules(ctx context.Context, b Bucket, n nameRecord) e
 	if err != nil {
 		return err
 	}
-	rows := []table.Row{lock, setting}
+	rows := []replica.Row{lock, setting}
 	subject := fmt.Sprintf("settings of bucket %q", b.Name)
 	if err = s.tables.WriteToAll(ctx, subject, rows); err == nil {
-		err = s.tables.Apply(ctx, table.GlobalPK(), rows)
+		err = s.tables.Apply(ctx, replica.GlobalPK(), rows)
 	}
 	return quorum.Incomplete(subject, err)
 }

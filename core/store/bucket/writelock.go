@@ -12,7 +12,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 var kindWriteLock = codec.Register(0x53, 1, "gate row")
@@ -50,12 +50,12 @@ func (g writeLockRow) Join(o writeLockRow) writeLockRow {
 // it. Some replicas may have stored the refused write, which becomes visible if the bucket is unlocked.
 var ErrClosed = rpc.RegisterError("bucket.closed", errClosed)
 
-var errClosed = &table.Refusal{Code: "bucket-closed", Msg: "the bucket takes no writes: it is being deleted"}
+var errClosed = &replica.Refusal{Code: "bucket-closed", Msg: "the bucket takes no writes: it is being deleted"}
 
 // Admit refuses a coordinator's write into a bucket that is locked at this replica. r reads the transaction
 // of the write.
-func (r *Rows) Admit(reader *table.Reader, b BucketID) error {
-	g, _, err := r.writeLocks.Get(reader.Of(table.GlobalPK()), b[:])
+func (r *Rows) Admit(reader *replica.Reader, b BucketID) error {
+	g, _, err := r.writeLocks.Get(reader.Of(replica.GlobalPK()), b[:])
 	if err == nil && g.State != writesOpen {
 		return errClosed
 	}
@@ -64,15 +64,15 @@ func (r *Rows) Admit(reader *table.Reader, b BucketID) error {
 
 // AdmitObject is Admit for a new version of an object. It refuses a write that was planned with another
 // versioning than the bucket's, see PlannedAs.
-func (r *Rows) AdmitObject(reader *table.Reader, b BucketID, as Versioning) error {
-	g, _, err := r.writeLocks.Get(reader.Of(table.GlobalPK()), b[:])
+func (r *Rows) AdmitObject(reader *replica.Reader, b BucketID, as Versioning) error {
+	g, _, err := r.writeLocks.Get(reader.Of(replica.GlobalPK()), b[:])
 	switch {
 	case err != nil:
 		return err
 	case g.State != writesOpen:
 		return errClosed
 	case g.Versioning != as:
-		return &table.Refusal{Code: refusedVersioning + g.Versioning.String(),
+		return &replica.Refusal{Code: refusedVersioning + g.Versioning.String(),
 			Msg: "the versioning of the bucket has just changed: try again"}
 	}
 	return nil
@@ -83,7 +83,7 @@ const refusedVersioning = "bucket-versioning-"
 
 // PlannedAs returns the versioning that a refused write must be planned with; ok is false for other errors.
 func PlannedAs(err error) (as Versioning, ok bool) {
-	var r *table.Refusal
+	var r *replica.Refusal
 	if !errors.As(err, &r) {
 		return 0, false
 	}
@@ -153,7 +153,7 @@ func (s *Store) lockWrites(ctx context.Context, b Bucket) (uint64, error) {
 		return 0, err
 	}
 	return n.WriteLock, s.tables.WriteToAll(ctx, fmt.Sprintf("write lock of bucket %q", b.Name),
-		[]table.Row{row})
+		[]replica.Row{row})
 }
 
 // unlockWrites releases the write lock that change number count made, unless it has changed since.
@@ -206,7 +206,7 @@ type lockedBucket struct {
 func (s *Store) sweepWriteLocks(ctx context.Context) error {
 	var ids []BucketID
 	var rows []writeLockRow
-	err := s.tables.Local(table.GlobalPK(), func(r *table.Reader) error {
+	err := s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.writeLocks.Scan(r, nil, nil, func(id []byte, g writeLockRow) bool {
 			if g.State == writesLocked && len(id) == len(BucketID{}) {
 				ids, rows = append(ids, BucketID(id)), append(rows, g)

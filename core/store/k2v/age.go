@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"granary/core/lib/hlc"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // stampOf is the last timestamp in the millisecond of a dot's time, so that `stampOf(t) <= s` holds only if
@@ -67,7 +67,7 @@ func (r indexRow) empty() bool {
 
 // watermarkOf is the GC watermark of a partition key: this replica, which is in sync, has seen all writes of
 // its items up to it.
-func watermarkOf(tx *table.Tx) (uint64, error) {
+func watermarkOf(tx *replica.Tx) (uint64, error) {
 	gc, err := tx.GCState()
 	return timeOf(gc.Watermark), err
 }

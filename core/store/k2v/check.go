@@ -10,7 +10,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/kv"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // CheckRecord verifies a record of this package in a store at rest. known is false if it is of another
@@ -62,7 +62,7 @@ func (r *Rows) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 		}
 		counted++ // a record that cannot be read has been named
 	}
-	r.items.Each(kvr, func(at table.Address, v itemRow) bool {
+	r.items.Each(kvr, func(at replica.Address, v itemRow) bool {
 		if !bytes.Equal(pk, at.PK) {
 			end()
 			pk, sum = bytes.Clone(at.PK), count{}
@@ -87,7 +87,7 @@ func (r *Rows) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 }
 
 // verifyItem checks an item at rest.
-func verifyItem(_ *table.Reader, at table.Address, r itemRow) error {
+func verifyItem(_ *replica.Reader, at replica.Address, r itemRow) error {
 	if sum := blake3.Sum256([]byte(r.PK)); !bytes.HasSuffix(at.PK, sum[:]) && !(r.PK == "" && r.empty()) {
 		return fmt.Errorf("its partition key %.80q is not the one it lies under", r.PK)
 	}

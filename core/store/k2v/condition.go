@@ -8,6 +8,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/crdt"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // ConditionalMax bounds a value that is written under a condition, in bytes. An item that is full still fits
@@ -70,11 +71,11 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 	if c.Request == (crdt.WriteID{}) {
 		c.Request = crdt.WriteID(s.env.Secret(len(c.Request)))
 	}
-	ctx, cancel := s.env.WithTimeout(ctx, table.WriteTimeout)
+	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
 	t := &attempt{Store: s, Write: w, Condition: c}
-	row := table.RowQuery{Table: table.K2VItem, PK: itemPK(w.Bucket, w.PK), Sort: []byte(w.SK),
-		Query: table.Query{Name: fetchItem, Args: []byte(w.SK)}}
+	row := replica.RowQuery{Table: replica.K2VItem, PK: itemPK(w.Bucket, w.PK), Sort: []byte(w.SK),
+		Query: replica.Query{Name: fetchItem, Args: []byte(w.SK)}}
 	_, err := s.tables.WriteIf(ctx, table.Conditional{Subject: w.Key.String(), Row: row, ID: c.Request,
 		Judge: t.judge, Make: t.propose})
 	if err != nil && !errors.Is(err, errDone) {
@@ -88,7 +89,7 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 	// Reads ask for items, not for what is decided about them. So a write quorum must have the value.
 	stored, err := s.rows.items.Row(row.Sort, item)
 	if err == nil {
-		err = s.replicate(ctx, []mergePart{{PK: row.PK, Rows: []table.Row{stored}}}, w.Key.String())
+		err = s.replicate(ctx, []mergePart{{PK: row.PK, Rows: []replica.Row{stored}}}, w.Key.String())
 	}
 	if err != nil {
 		return nil, quorum.Incomplete(w.Key.String(), err)
@@ -130,11 +131,11 @@ func (t *attempt) judge(f *table.Fetched) (err error) {
 }
 
 // propose returns the item that the write leaves. It supersedes all that was judged, and no other value.
-func (t *attempt) propose(h table.Head) ([]table.Row, error) {
+func (t *attempt) propose(h replica.Head) ([]replica.Row, error) {
 	state, _ := crdt.DVVS{}.Write(conditional, timeOf(h.Stamp), t.Seen.Join(t.now.State.Context()),
 		crdt.DVVSValue{ID: t.Request, Deleted: t.Value.Deleted, Bytes: t.Value.Bytes})
 	// The chain of conditional writes began at a purge mark. Every replica has seen all writes up to that.
 	t.next = itemRow{PK: t.PK, State: state.Raise(timeOf(h.Root.Stamp)), Last: h}
 	row, err := t.rows.items.Row([]byte(t.SK), t.next)
-	return []table.Row{row}, err
+	return []replica.Row{row}, err
 }

@@ -14,6 +14,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // holdsRequest asks whether a node holds a live item of a bucket.
@@ -46,7 +47,7 @@ func (s *Store) handleHolds(ctx context.Context, _ rt.NodeID, req *holdsRequest)
 		return nil
 	}
 	// First what may be decided yet: it is an item afterwards.
-	err := table.Proposed(s.tables, s.rows.items, func(at table.Address, row itemRow) {
+	err := table.Proposed(s.tables, s.rows.items, func(at replica.Address, row itemRow) {
 		resp.Live = resp.Live || bucketOf(at.PK) == req.Bucket && row.live()
 	})
 	if err != nil {
@@ -58,7 +59,7 @@ func (s *Store) handleHolds(ctx context.Context, _ rt.NodeID, req *holdsRequest)
 		}
 		var err error
 		from, err = s.rows.items.WalkUnder(s.tables.Store, req.Bucket[:], from, holdsPage, admit,
-			func(_ table.Address, row itemRow) { resp.Live = resp.Live || countsOf(row.State).Entries > 0 })
+			func(_ replica.Address, row itemRow) { resp.Live = resp.Live || countsOf(row.State).Entries > 0 })
 		if err != nil {
 			return nil, err
 		}
@@ -116,12 +117,12 @@ func (s *Store) lookOnce(ctx context.Context, b bucket.BucketID) (empty bool, fa
 			}
 		}
 	})
-	round := quorum.Start(s.quorum, s.topology.Nearest(nodes), 0, table.ReadTimeout,
+	round := quorum.Start(s.quorum, s.topology.Nearest(nodes), 0, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*holdsResponse, error) {
 			return methodHolds.Call(ctx, s.endpoint, to, &holdsRequest{b, plans[to]})
 		})
 	defer round.Close()
-	ctx, cancel := s.env.WithTimeout(ctx, table.ReadTimeout)
+	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	for reply := range round.Gather(ctx, 0, tallies...) {
 		if reply.Err == nil && reply.Value.Live {

@@ -17,6 +17,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Counts describe the items of a partition key.
@@ -172,7 +173,7 @@ type localCount struct {
 func under(prefix, pk []byte) []byte { return append(append([]byte(nil), prefix...), pk...) }
 
 // onMerge updates the count for a merged item, and notifies polls.
-func (s *Store) onMerge(tx *table.Tx, at table.Address, old *itemRow, joined itemRow) error {
+func (s *Store) onMerge(tx *replica.Tx, at replica.Address, old *itemRow, joined itemRow) error {
 	var before crdt.DVVS
 	if old != nil {
 		before = old.State
@@ -210,7 +211,7 @@ func (local *localCount) publish(records kv.Writer, pk []byte, now uint64) error
 
 // onRepair updates the count for a repaired item. Its former value is lost, so all items of the partition key
 // are counted again.
-func (s *Store) onRepair(tx *table.Tx, at table.Address, is *itemRow) error {
+func (s *Store) onRepair(tx *replica.Tx, at replica.Address, is *itemRow) error {
 	local, err := s.rows.recount(tx, at.PK)
 	if err != nil {
 		return err
@@ -226,7 +227,7 @@ func (s *Store) onRepair(tx *table.Tx, at table.Address, is *itemRow) error {
 }
 
 // recount counts the readable items of a partition key. Unreadable ones are counted when they are repaired.
-func (r *Rows) recount(tx *table.Tx, pk []byte) (local localCount, err error) {
+func (r *Rows) recount(tx *replica.Tx, pk []byte) (local localCount, err error) {
 	if raw := tx.Records().Get(under(prefixCount, pk)); raw != nil {
 		if local, err = codec.Load[localCount](raw, kindCount); err != nil {
 			return local, err
@@ -244,7 +245,7 @@ func (r *Rows) recount(tx *table.Tx, pk []byte) (local localCount, err error) {
 
 // onMove updates the count for an item that moved to other nodes. It sends nothing to the index until no
 // items are left: the new replicas count them.
-func (r *Rows) onMove(tx *table.Tx, at table.Address, was itemRow) error {
+func (r *Rows) onMove(tx *replica.Tx, at replica.Address, was itemRow) error {
 	records := tx.Records()
 	records.Delete(under(prefixDirty, at.PK))
 	local, ok, err := r.countDown(tx, at, was)
@@ -257,7 +258,7 @@ func (r *Rows) onMove(tx *table.Tx, at table.Address, was itemRow) error {
 
 // onCollect updates the count for an item that was collected. The index is not updated if the item was
 // deleted here, since it did not count.
-func (r *Rows) onCollect(tx *table.Tx, at table.Address, was itemRow) error {
+func (r *Rows) onCollect(tx *replica.Tx, at replica.Address, was itemRow) error {
 	local, ok, err := r.countDown(tx, at, was)
 	switch {
 	case !ok || err != nil:
@@ -271,7 +272,7 @@ func (r *Rows) onCollect(tx *table.Tx, at table.Address, was itemRow) error {
 }
 
 // countDown removes an item from the count of its partition key; ok is false if there is no count.
-func (r *Rows) countDown(tx *table.Tx, at table.Address, was itemRow) (local localCount, ok bool, err error) {
+func (r *Rows) countDown(tx *replica.Tx, at replica.Address, was itemRow) (local localCount, ok bool, err error) {
 	records, key := tx.Records(), under(prefixCount, at.PK)
 	raw := records.Get(key)
 	if raw == nil {
@@ -281,7 +282,7 @@ func (r *Rows) countDown(tx *table.Tx, at table.Address, was itemRow) (local loc
 		return local, false, err
 	}
 	c := &local.Count
-	if len(was.State.Context()) > 0 || was.Decided != (table.Ballot{}) {
+	if len(was.State.Context()) > 0 || was.Decided != (replica.Ballot{}) {
 		c.Known = c.Known.minus(was.State)
 		c.addItem(at.Sort, was.State, -1)
 	} else if local, err = r.recount(tx, at.PK); err != nil { // the item was unreadable
@@ -377,7 +378,7 @@ func bucketOf(pk []byte) bucket.BucketID { return bucket.BucketID(pk[:len(bucket
 // sendCounts writes counts of one bucket to the index, and clears their dirty marks.
 func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 	b := bucketOf(dirty[0].pk)
-	stamped := func(stamp hlc.Stamp) (rows []table.Row, err error) {
+	stamped := func(stamp hlc.Stamp) (rows []replica.Row, err error) {
 		for _, d := range dirty {
 			c := d.local.Count
 			c.At = uint64(stamp)

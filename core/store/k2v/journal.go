@@ -7,7 +7,7 @@ import (
 
 	"granary/core/lib/codec"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // journalMax bounds each of the two generations of a journal, in bytes.
@@ -51,7 +51,7 @@ func newJournal(env rt.Env) *journal {
 }
 
 // add notes a change, in its transaction. If that fails, no version leads to the entry.
-func (j *journal) add(at table.Address, before, after uint64) {
+func (j *journal) add(at replica.Address, before, after uint64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	if j.size += 2*itemPKLen + len(at.Sort); j.size > journalMax {
@@ -80,7 +80,7 @@ func (j *journal) between(pk []byte, from, to uint64) (sorts []string, ok bool) 
 }
 
 // cursorOf returns the cursor of a complete answer from a transaction; one with At 0 if there is none.
-func (s *Store) cursorOf(r *table.Reader, req *newsRequest) cursor {
+func (s *Store) cursorOf(r *replica.Reader, req *newsRequest) cursor {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%d %x %q %q %q", s.journal.run, req.PK, req.Prefix, req.Start, req.End)
 	local, _ := codec.Load[localCount](r.Records().Get(under(prefixCount, req.PK)), kindCount) // none: 0
@@ -89,7 +89,7 @@ func (s *Store) cursorOf(r *table.Reader, req *newsRequest) cursor {
 
 // eachCandidate calls f for the rows of a range that may be new to the request's marker, until it returns
 // false. now is the present cursor.
-func (s *Store) eachCandidate(r *table.Reader, req *newsRequest, now cursor, f func(table.Row) bool) error {
+func (s *Store) eachCandidate(r *replica.Reader, req *newsRequest, now cursor, f func(replica.Row) bool) error {
 	within := Range{Prefix: req.Prefix, Start: req.Start, End: req.End}
 	var sorts []string
 	i := slices.IndexFunc(req.Marker.Cursors, func(c cursor) bool { return c.Scope == now.Scope })

@@ -16,7 +16,7 @@ import (
 	"granary/core/lib/crdt/crdttest"
 	"granary/core/rt"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 func drawContext(t *rapid.T, name string) (c crdt.Context) {
@@ -109,7 +109,7 @@ func TestMarkerMisses(t *testing.T) {
 				page := newPage(uint64(n+1), m, limit) // each row has one byte
 				for _, sk := range sortedKeys(nodes[n]) {
 					if c := nodes[n][sk].Context(); m.isNew(sk, c) {
-						page.add(table.Row{Sort: []byte(sk)}, c)
+						page.add(replica.Row{Sort: []byte(sk)}, c)
 					}
 				}
 				var news []seenItem
@@ -232,7 +232,7 @@ func TestSplit(t *testing.T) {
 			part := mergePart{PK: []byte{byte(p)}}
 			for r := range rapid.IntRange(1, 4).Draw(t, "rows") {
 				size := rapid.SampledFrom([]int{1, chunkMax / 2, chunkMax}).Draw(t, "size")
-				part.Rows = append(part.Rows, table.Row{Sort: []byte{byte(r)}, Value: make([]byte, size)})
+				part.Rows = append(part.Rows, replica.Row{Sort: []byte{byte(r)}, Value: make([]byte, size)})
 				want = append(want, fmt.Sprint(p, r))
 			}
 			parts = append(parts, part)
@@ -295,7 +295,7 @@ func TestJournal(t *testing.T) {
 	j := &journal{lock: new(sync.Mutex), new: map[version]change{}}
 	pk, other := itemPK(bucket.BucketID{}, "a"), itemPK(bucket.BucketID{}, "b")
 	add := func(pk []byte, sk string, before, after uint64) {
-		j.add(table.Address{PK: pk, Sort: []byte(sk)}, before, after)
+		j.add(replica.Address{PK: pk, Sort: []byte(sk)}, before, after)
 	}
 	add(pk, "y", 1, 2)
 	add(pk, "failed", 2, 3)

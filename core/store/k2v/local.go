@@ -14,7 +14,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // handleStore writes values at this node and then at a write quorum.
@@ -29,7 +29,7 @@ func (s *Store) handleStore(ctx context.Context, _ rt.NodeID, req *storeRequest)
 	// This node plans the write, so its own fence may refuse it.
 	view := func() (migration.View, error) { return s.viewOf(itemPK(req.Writes[0].Bucket, req.Writes[0].PK)) }
 	err := quorum.Planned(ctx, s.env, s.topology, view, func(migration.View) ([]quorum.Failure, error) {
-		err := s.tables.Change(ctx, func(rows func([]byte) *table.Tx) (err error) {
+		err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 			l := &local{Store: s, rows: rows}
 			parts, err = l.write(req.Writes, resp.Written)
 			return err
@@ -40,7 +40,7 @@ func (s *Store) handleStore(ctx context.Context, _ rt.NodeID, req *storeRequest)
 		return nil, err
 	}
 	if s.env.Buggify("k2v write stays local for long", 0.02) {
-		s.env.Sleep(ctx, table.WriteTimeout/2)
+		s.env.Sleep(ctx, replica.WriteTimeout/2)
 	}
 	if err := s.replicate(ctx, parts, req.subject()); err != nil {
 		return nil, errors.New(err.Error())
@@ -56,7 +56,7 @@ func (s *Store) writers(view migration.View) []rt.NodeID {
 
 // checkReplica refuses a write that this node may not make. It returns the plan under which it may, and the
 // node's share of an item.
-func (s *Store) checkReplica(tx *table.Tx) (p migration.Plan, share int, err error) {
+func (s *Store) checkReplica(tx *replica.Tx) (p migration.Plan, share int, err error) {
 	view, err := s.viewOf(tx.PK())
 	if err != nil {
 		return p, 0, err
@@ -76,14 +76,14 @@ func (s *Store) checkReplica(tx *table.Tx) (p migration.Plan, share int, err err
 
 // admit refuses writes into a bucket that is locked at this node. That includes writes that another replica
 // sends, since they count towards its write quorum.
-func (s *Store) admit(rows func([]byte) *table.Tx, b bucket.BucketID) error {
-	return s.rows.writeLocks.Admit(&rows(table.GlobalPK()).Reader, b)
+func (s *Store) admit(rows func([]byte) *replica.Tx, b bucket.BucketID) error {
+	return s.rows.writeLocks.Admit(&rows(replica.GlobalPK()).Reader, b)
 }
 
 // local is a transaction that writes items on this node.
 type local struct {
 	*Store
-	rows  func([]byte) *table.Tx
+	rows  func([]byte) *replica.Tx
 	now   uint64
 	seen  uint64 // the latest valid time in a token
 	items []*itemWrite
@@ -92,7 +92,7 @@ type local struct {
 // itemWrite is an item that the transaction writes, once for all its writes.
 type itemWrite struct {
 	pk      []byte
-	tx      *table.Tx
+	tx      *replica.Tx
 	plan    migration.Plan
 	share   int // of ItemMax, for each replica
 	keys    *wireWrite
@@ -182,7 +182,7 @@ func (l *local) store() (parts []mergePart, err error) {
 
 // readClock sets the time above which this node writes. It is the maximum of the wall clock, its latest
 // write, and the timestamps that it has closed.
-func (l *local) readClock(tx *table.Tx) {
+func (l *local) readClock(tx *replica.Tx) {
 	l.now = l.millis()
 	raw := tx.Records().Get(keyClock)
 	if len(raw) == 8 {

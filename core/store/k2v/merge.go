@@ -10,7 +10,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // mergeRequest carries items from the replica that wrote them.
@@ -21,7 +21,7 @@ type mergeRequest struct {
 
 type mergePart struct {
 	PK   []byte         `cbor:"1,keyasint"`
-	Rows []table.Row    `cbor:"2,keyasint"`
+	Rows []replica.Row  `cbor:"2,keyasint"`
 	plan migration.Plan // under which this node accepted its own writes of them
 }
 
@@ -138,7 +138,7 @@ func (s *Store) mergeAt(ctx context.Context, view migration.View, req *mergeRequ
 		tally.Add(s.env.Self(), quorum.Answer{Vote: quorum.Newest})
 		to = slices.DeleteFunc(to, func(n rt.NodeID) bool { return n == s.env.Self() })
 	}
-	round := quorum.Start(s.quorum, to, 0, table.WriteTimeout,
+	round := quorum.Start(s.quorum, to, 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*mergeResponse, error) {
 			return methodMerge.Call(ctx, s.endpoint, to, req)
 		})
@@ -156,7 +156,7 @@ func (s *Store) mergeAt(ctx context.Context, view migration.View, req *mergeRequ
 // handleMerge merges items that another replica has written.
 func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeRequest) (*mergeResponse, error) {
 	resp := &mergeResponse{}
-	err := s.tables.Change(ctx, func(rows func([]byte) *table.Tx) error {
+	err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
 		for _, p := range req.Parts {
 			if len(p.PK) != itemPKLen {
 				return fmt.Errorf("partition key of %d bytes: %w", len(p.PK), rpc.ErrMalformed)

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"granary/core/lib/crdt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // newsMax bounds the rows of one answer, in bytes. A single longer one is still sent.
@@ -28,7 +28,7 @@ type page struct {
 }
 
 type pageRow struct {
-	table.Row
+	replica.Row
 	newest, own uint64 // the times of its newest write, and of the actor's
 }
 
@@ -38,7 +38,7 @@ func newPage(actor uint64, m marker, max int) *page {
 }
 
 // add offers a row that is new to the marker. It keeps no reference to the row.
-func (p *page) add(row table.Row, context crdt.Context) {
+func (p *page) add(row replica.Row, context crdt.Context) {
 	r := pageRow{Row: row, own: context.Named().At(p.actor)}
 	for _, d := range context.Named() {
 		r.newest = max(r.newest, d.Time)
@@ -72,11 +72,11 @@ func (p *page) trim() {
 }
 
 // close returns the rows of the page, ordered by sort key.
-func (p *page) close() (rows []table.Row) {
+func (p *page) close() (rows []replica.Row) {
 	p.trim()
 	for _, r := range p.rows {
 		rows = append(rows, r.Row)
 	}
-	slices.SortFunc(rows, func(a, b table.Row) int { return bytes.Compare(a.Sort, b.Sort) })
+	slices.SortFunc(rows, func(a, b replica.Row) int { return bytes.Compare(a.Sort, b.Sort) })
 	return rows
 }

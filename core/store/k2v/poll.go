@@ -15,7 +15,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // pollGrace is how long PollRange waits for replicas beyond a read quorum, if it has found items. Their
@@ -104,9 +104,9 @@ type newsRequest struct {
 }
 
 type newsResponse struct {
-	Actor uint64      `cbor:"1,keyasint"` // of the replica that answers
-	Rows  []table.Row `cbor:"2,keyasint,omitempty"`
-	Cut   bool        `cbor:"3,keyasint,omitempty"` // the answer is incomplete
+	Actor uint64        `cbor:"1,keyasint"` // of the replica that answers
+	Rows  []replica.Row `cbor:"2,keyasint,omitempty"`
+	Cut   bool          `cbor:"3,keyasint,omitempty"` // the answer is incomplete
 	// Floor is up to which timestamp this replica has all deletions. Forgot says that tombstones which are
 	// new to the marker may have been collected.
 	Floor  hlc.Stamp `cbor:"4,keyasint,omitempty"`
@@ -127,7 +127,7 @@ func (s *Store) handleNews(_ context.Context, _ rt.NodeID, req *newsRequest) (*n
 	}
 	resp, page := &newsResponse{Actor: s.actor}, newPage(s.actor, req.Marker, newsMax)
 	var failed error
-	err := s.tables.Local(req.PK, func(r *table.Reader) error {
+	err := s.tables.Local(req.PK, func(r *replica.Reader) error {
 		if err := migration.AdmitRead(s.env, r.Records(), req.Plan); err != nil {
 			return err
 		}
@@ -140,7 +140,7 @@ func (s *Store) handleNews(_ context.Context, _ rt.NodeID, req *newsRequest) (*n
 			return nil
 		}
 		resp.Cursor = s.cursorOf(r, req)
-		return s.eachCandidate(r, req, resp.Cursor, func(row table.Row) bool {
+		return s.eachCandidate(r, req, resp.Cursor, func(row replica.Row) bool {
 			var state crdt.DVVS
 			if state, failed = stateOf(row); failed == nil &&
 				req.Marker.isNew(string(row.Sort), state.Context()) {

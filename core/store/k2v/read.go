@@ -10,6 +10,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/kv"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Range selects keys in order. Zero selects all, ascending.
@@ -73,7 +74,7 @@ func (r Range) holds(sk string) bool {
 }
 
 // walk calls f for the rows of a range in order, until it returns false.
-func walk[T any](ctx context.Context, s *Store, t *table.Table[T], pk []byte, subject string, r Range,
+func walk[T any](ctx context.Context, s *Store, t *replica.Table[T], pk []byte, subject string, r Range,
 	f func(sort []byte, row T) (bool, error)) error {
 	if err := r.Check(); err != nil {
 		return err
@@ -124,17 +125,17 @@ const fetchItem = "k2v item"
 
 // readers registers the query for single items.
 func (s *Store) readers() {
-	s.tables.RegisterFetch(fetchItem, func(r *table.Reader, sk []byte) ([]table.Row, error) {
+	s.tables.RegisterFetch(fetchItem, func(r *replica.Reader, sk []byte) ([]replica.Row, error) {
 		row, ok, err := s.rows.items.GetRow(r, sk)
 		if !ok || err != nil {
 			return nil, err
 		}
-		return []table.Row{row}, nil
+		return []replica.Row{row}, nil
 	})
 }
 
 // stateOf decodes the state in an item's row.
-func stateOf(row table.Row) (crdt.DVVS, error) {
+func stateOf(row replica.Row) (crdt.DVVS, error) {
 	var r itemRow
 	err := codec.Unmarshal(row.Value, &r)
 	return r.State, err

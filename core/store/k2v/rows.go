@@ -4,7 +4,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 
 	"github.com/zeebo/blake3"
 )
@@ -28,9 +28,9 @@ func itemPK(b bucket.BucketID, pk string) []byte {
 type itemRow struct {
 	PK    string    `cbor:"1,keyasint"` // the client's, for the index
 	State crdt.DVVS `cbor:"2,keyasint"`
-	// Last is the head of the last conditional write. Decided is as in table.Def.
-	Last    table.Head   `cbor:"3,keyasint,omitzero"`
-	Decided table.Ballot `cbor:"4,keyasint,omitzero"`
+	// Last is the head of the last conditional write. Decided is the highest completed ballot.
+	Last    replica.Head   `cbor:"3,keyasint,omitzero"`
+	Decided replica.Ballot `cbor:"4,keyasint,omitzero"`
 }
 
 // Join implements crdt.Lattice.
@@ -43,7 +43,7 @@ func (r itemRow) Join(o itemRow) itemRow {
 }
 
 // decide raises the decided ballot.
-func (r itemRow) decide(b table.Ballot) itemRow {
+func (r itemRow) decide(b replica.Ballot) itemRow {
 	r.Decided = b
 	return r
 }
@@ -68,33 +68,33 @@ func (r itemRow) empty() bool {
 
 // Rows are the registered tables of this package.
 type Rows struct {
-	items      *table.Table[itemRow]
-	index      *table.Table[indexRow]
+	items      *replica.Table[itemRow]
+	index      *replica.Table[indexRow]
 	writeLocks *bucket.Rows
 	store      *Store // set before the node starts; its hooks count the items
 }
 
 // RegisterTables adds this package's tables to a node's registry.
-func RegisterTables(r *table.Registry, writeLocks *bucket.Rows) *Rows {
+func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
 	rows := &Rows{writeLocks: writeLocks}
-	rows.items = table.Register(r, table.Def[itemRow]{ID: table.K2VItem, Name: "k2v item", Kind: kindItem,
+	rows.items = replica.Register(r, replica.Def[itemRow]{ID: replica.K2VItem, Name: "k2v item", Kind: kindItem,
 		Version: 1, PKLen: itemPKLen, Join: itemRow.Join, Verify: verifyItem, Data: itemRow.live,
 		Newest: itemRow.newest, Oldest: itemRow.oldest, Above: itemRow.above,
 		Tombstone: func(r itemRow) bool { return !r.live() },
-		Last:      func(r itemRow) table.Head { return r.Last },
-		Decided:   func(r itemRow) table.Ballot { return r.Decided }, Decide: itemRow.decide,
-		Validate: func(tx *table.Tx, at table.Address, _ *itemRow, _ itemRow) error {
+		Last:      func(r itemRow) replica.Head { return r.Last },
+		Decided:   func(r itemRow) replica.Ballot { return r.Decided }, Decide: itemRow.decide,
+		Validate: func(tx *replica.Tx, at replica.Address, _ *itemRow, _ itemRow) error {
 			return writeLocks.Admit(&tx.Reader, bucketOf(at.PK))
 		},
 		OnCollect: rows.onCollect,
-		OnMerge: func(tx *table.Tx, at table.Address, old *itemRow, _, joined itemRow) error {
+		OnMerge: func(tx *replica.Tx, at replica.Address, old *itemRow, _, joined itemRow) error {
 			return rows.store.onMerge(tx, at, old, joined)
 		},
 		OnMove: rows.onMove,
-		OnRepair: func(tx *table.Tx, at table.Address, is *itemRow) error {
+		OnRepair: func(tx *replica.Tx, at replica.Address, is *itemRow) error {
 			return rows.store.onRepair(tx, at, is)
 		}})
-	rows.index = table.Register(r, table.Def[indexRow]{ID: table.K2VIndex, Name: "k2v index", Kind: kindIndex,
+	rows.index = replica.Register(r, replica.Def[indexRow]{ID: replica.K2VIndex, Name: "k2v index", Kind: kindIndex,
 		Version: 1, PKLen: len(bucket.BucketID{}), Join: indexRow.Join,
 		Newest: indexRow.newest, Tombstone: indexRow.empty, Usage: usageOfIndex})
 	return rows

@@ -6,6 +6,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 )
 
@@ -23,17 +24,17 @@ func (w Write) EstimateCharge() int64 {
 
 // usageOfIndex returns the usage of a partition key from its encoded index row. It must depend on the row
 // alone, so unlike ReadIndex it cannot prefer the columns of the current replicas.
-func usageOfIndex(pk, row []byte) table.Usage {
+func usageOfIndex(pk, row []byte) merkle.Usage {
 	var index indexRow
 	if codec.Unmarshal(row, &index) != nil {
-		return table.Usage{} // the scrub reports the row
+		return merkle.Usage{} // the scrub reports the row
 	}
 	c := index.bestCount(nil)
 	if c.Counts.Entries <= 0 {
-		return table.Usage{}
+		return merkle.Usage{}
 	}
 	keys := c.Counts.Entries*int64(len(pk)) + c.SortKeyBytes
-	return table.Usage{Count: c.Counts.Entries, Bytes: c.Counts.Bytes,
+	return merkle.Usage{Count: c.Counts.Entries, Bytes: c.Counts.Bytes,
 		Metadata: replica.RowCharge(len(pk), len(row)) + keys + c.Counts.Values*valueCharge}
 }
 
@@ -41,11 +42,11 @@ func usageOfIndex(pk, row []byte) table.Usage {
 // rows. It reads the index, which follows the items within seconds.
 //
 // Errors: *quorum.Error. Cost: one round, however many items there are.
-func (s *Store) Usage(ctx context.Context, b bucket.BucketID) (table.Usage, error) {
+func (s *Store) Usage(ctx context.Context, b bucket.BucketID) (merkle.Usage, error) {
 	all, err := s.tables.Usage(ctx, b[:], "k2v usage of bucket "+b.String(),
-		table.Span{Table: table.K2VIndex})
+		table.Span{Table: replica.K2VIndex})
 	if err != nil {
-		return table.Usage{}, err
+		return merkle.Usage{}, err
 	}
 	return all[0], nil
 }

@@ -12,7 +12,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Times and limits of watching.
@@ -110,7 +110,7 @@ func (w *watched) sweep(now time.Duration) {
 }
 
 // changed notifies the nodes that watch an item about a durable change.
-func (s *Store) changed(at table.Address) {
+func (s *Store) changed(at replica.Address) {
 	w := s.watched
 	now := s.env.Now()
 	w.lock.Lock()
@@ -133,7 +133,7 @@ func (s *Store) changed(at table.Address) {
 }
 
 // put adds a change to a node's outbox, and reports whether no task is sending from it.
-func (w *watched) put(node rt.NodeID, at table.Address) (idle bool) {
+func (w *watched) put(node rt.NodeID, at replica.Address) (idle bool) {
 	box := w.out[node]
 	if idle = box == nil; idle {
 		box = &outbox{news: map[string]*notifyRequest{}, seen: map[string]map[string]bool{}}
@@ -289,10 +289,10 @@ func (s *Store) watch(ctx context.Context, pk []byte, at *watcher) error {
 // arrive within pollGrace while more reports true. An answer for which take returns an error does not count.
 func askReplicas[R any](ctx context.Context, s *Store, view migration.View, more func() bool,
 	subject string, call func(context.Context, rt.NodeID) (R, error), take func(rt.NodeID, R) error) error {
-	ctx, cancel := s.env.WithTimeout(ctx, table.ReadTimeout)
+	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	set := view.ReadSet()
-	round := quorum.Start(s.quorum, s.topology.Nearest(set.Nodes), 0, table.ReadTimeout, call)
+	round := quorum.Start(s.quorum, s.topology.Nearest(set.Nodes), 0, replica.ReadTimeout, call)
 	defer round.Close()
 	tally := quorum.NewReadTally(set.Reading())
 	count := func(reply quorum.Reply[R]) {

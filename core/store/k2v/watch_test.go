@@ -12,6 +12,7 @@ import (
 	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -58,7 +59,7 @@ func TestOutboxBounded(t *testing.T) {
 		first := true
 		for i := range notifyMax + 2 {
 			for range 2 {
-				idle := w.put(rt.NodeID{2}, table.Address{PK: []byte("pk"), Sort: []byte(fmt.Sprint(i))})
+				idle := w.put(rt.NodeID{2}, replica.Address{PK: []byte("pk"), Sort: []byte(fmt.Sprint(i))})
 				if idle != first {
 					t.Errorf("change %d: idle %v", i, idle)
 				}
@@ -128,7 +129,7 @@ func TestAskReplicasEndsEarly(t *testing.T) {
 				}
 				return struct{}{}, no
 			}, func(rt.NodeID, struct{}) error { return nil })
-		if !errors.Is(err, quorum.ErrUnavailable) || !errors.Is(err, no) || env.Now() >= table.ReadTimeout {
+		if !errors.Is(err, quorum.ErrUnavailable) || !errors.Is(err, no) || env.Now() >= replica.ReadTimeout {
 			t.Errorf("%v after %v", err, env.Now())
 		}
 	})

@@ -13,7 +13,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Write is a value to write into an item.
@@ -101,7 +101,7 @@ func (s *Store) insert(ctx context.Context, writes []Write) ([]written, error) {
 			Bytes: w.Value.Bytes}
 		all[i] = i
 	}
-	ctx, cancel := s.env.WithTimeout(ctx, table.WriteTimeout)
+	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
 	return b.done, s.dispatch(ctx, b, all, false)
 }
@@ -261,7 +261,7 @@ func otherLayout(err error) bool {
 // these kinds only then.
 func nothingWritten(err error) bool {
 	return errors.Is(err, rpc.ErrUnsent) || permanent(err) || otherLayout(err) ||
-		errors.Is(err, migration.ErrSyncing) || errors.Is(err, table.ErrFull) || errors.Is(err, errAhead)
+		errors.Is(err, migration.ErrSyncing) || errors.Is(err, replica.ErrFull) || errors.Is(err, errAhead)
 }
 
 func (r *storeRequest) subject() string {

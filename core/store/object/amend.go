@@ -8,6 +8,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // amend changes what is said of an object, or of one of its versions if name is not empty. The version, its
@@ -106,7 +107,7 @@ func (s *Store) rewrite(ctx context.Context, b bucket.BucketID, k Key, name stri
 			}
 			return refused
 		},
-		Make: func(h table.Head) ([]table.Row, error) {
+		Make: func(h replica.Head) ([]replica.Row, error) {
 			if err := prepare(found); err != nil {
 				return nil, err
 			}
@@ -125,7 +126,7 @@ func (s *Store) rewrite(ctx context.Context, b bucket.BucketID, k Key, name stri
 }
 
 // contentIn returns the rows of a version's content that came with its row.
-func (s *Store) contentIn(f *table.Fetched, v version) (rows []table.Row, err error) {
+func (s *Store) contentIn(f *table.Fetched, v version) (rows []replica.Row, err error) {
 	sorts, contents, err := table.JoinedAll(f, s.rows.contents)
 	for i, sort := range sorts {
 		if owner, ok := ownerOf(sort); !ok || !v.names(owner) {

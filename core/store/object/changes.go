@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 )
 
@@ -92,21 +93,21 @@ func (c changeRow) needsCorrection() bool {
 }
 
 // usageOfChange counts the encoded rows that wait for their consumer.
-func usageOfChange(_, row []byte) (u table.Usage) {
+func usageOfChange(_, row []byte) (u merkle.Usage) {
 	if replica.PickUint(row, 7) == 0 {
 		u.Count = 1
 	}
 	return u
 }
 
-func (r *Rows) registerChanges(to *table.Registry) {
-	r.changes = table.Register(to, table.Def[changeRow]{ID: table.Change, Name: "change", Kind: kindChange,
+func (r *Rows) registerChanges(to *replica.Registry) {
+	r.changes = replica.Register(to, replica.Def[changeRow]{ID: replica.Change, Name: "change", Kind: kindChange,
 		Version: 1, PKLen: pkLen, Join: changeRow.Join, Usage: usageOfChange, OnMerge: r.correctRetracted,
 		Live:   func(c changeRow) bool { return c.Taken == 0 },
 		Newest: func(c changeRow) hlc.Stamp { return max(c.Stamp, c.Taken, c.Published) },
 		// Each may go, but for those that Retain keeps.
 		Tombstone: func(changeRow) bool { return true },
-		Retain: func(reader *table.Reader, at table.Address, c changeRow) (bool, error) {
+		Retain: func(reader *replica.Reader, at replica.Address, c changeRow) (bool, error) {
 			all, err := r.writeLocks.Consumers(reader, bucketOf(at.PK))
 			return c.Taken == 0 && all&bucket.Consumer(at.Sort[0]) != 0, err
 		}})
@@ -114,8 +115,8 @@ func (r *Rows) registerChanges(to *table.Registry) {
 
 // note adds a new state of a key, or of one of its versions, to the feed of each consumer. old is the row
 // that was here before the merge; nil: there was none.
-func (r *Rows) note(tx *table.Tx, at table.Address, key []byte, old *objectRow, now version) error {
-	if o := tx.Origin(); o != table.Coordinator && o != table.Learned {
+func (r *Rows) note(tx *replica.Tx, at replica.Address, key []byte, old *objectRow, now version) error {
+	if o := tx.Origin(); o != replica.Coordinator && o != replica.Learned {
 		return nil // whoever brought the row has noted it
 	}
 	all, err := r.writeLocks.Consumers(&tx.Reader, bucketOf(at.PK))
@@ -154,7 +155,7 @@ func (r *Rows) note(tx *table.Tx, at table.Address, key []byte, old *objectRow, 
 // after the creation of the version and its earlier amendments.
 func (v version) sequence() []byte {
 	h := v.head()
-	if h.Conditional() && v.Kept == bucket.Versioned && v.Amended != (table.Head{}) {
+	if h.Conditional() && v.Kept == bucket.Versioned && v.Amended != (replica.Head{}) {
 		h.Root.Stamp = max(h.Root.Stamp+1, h.Stamp)
 	}
 	order := version{ID: h.ID, Stamp: h.Stamp, Chain: h.Chain}.order()
@@ -163,7 +164,7 @@ func (v version) sequence() []byte {
 
 // correctRetracted follows every merge of a change row. If a version id was retracted after the consumer may
 // have published it, the feed reports the deletion of that id, so that a mirror does not keep it for ever.
-func (r *Rows) correctRetracted(tx *table.Tx, at table.Address, old *changeRow, _, c changeRow) error {
+func (r *Rows) correctRetracted(tx *replica.Tx, at replica.Address, old *changeRow, _, c changeRow) error {
 	if !c.needsCorrection() || old != nil && old.needsCorrection() {
 		return nil
 	}
@@ -182,7 +183,7 @@ func (v version) change() ChangeKind {
 	switch {
 	case v.State == removed:
 		return VersionDeleted
-	case v.Amended != table.Head{}:
+	case v.Amended != replica.Head{}:
 		return Amended
 	case v.State == marker && v.Kept == bucket.Unversioned:
 		return Deleted
@@ -267,7 +268,7 @@ func (s *Store) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Con
 	if err != nil {
 		return err
 	}
-	rows := make([]table.Row, len(page))
+	rows := make([]replica.Row, len(page))
 	for i, one := range page {
 		rows[i], err = s.rows.changes.Row(append([]byte{byte(c)}, one.Order...), mark(one, now))
 		if err != nil {
@@ -284,7 +285,7 @@ func (s *Store) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Con
 // Errors: *quorum.Error. Cost: 1 round, however many there are.
 func (s *Store) Waiting(ctx context.Context, b bucket.BucketID, c bucket.Consumer) (int64, error) {
 	all, err := s.tables.Usage(ctx, pkOf(b), "changes of bucket "+b.String(),
-		table.Span{Table: table.Change, Start: []byte{byte(c)}, End: []byte{byte(c) + 1}})
+		table.Span{Table: replica.Change, Start: []byte{byte(c)}, End: []byte{byte(c) + 1}})
 	if err != nil {
 		return 0, err
 	}

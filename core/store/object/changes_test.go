@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // changes returns what a consumer has not taken, in words, and takes it.
@@ -120,7 +121,7 @@ func TestChangesGo(t *testing.T) {
 		c.run(20 * time.Minute)
 		for _, n := range c.nodes {
 			n.must(func(context.Context, *Store) error {
-				return n.tables.Local(pkOf(testBucket), func(r *table.Reader) error {
+				return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
 					prefix := []byte{byte(bucket.Notifier)}
 					if got := len(n.store.rows.changes.Sorts(r, prefix, after(prefix))); got != want {
 						t.Errorf("%s: %d rows at %s, want %d", when, got, n.name, want)
@@ -149,8 +150,8 @@ func TestLastChange(t *testing.T) {
 	c := newTestCluster(t, 7, 1<<20)
 	c.setBucket(bucket.Unversioned, bucket.Notifier)
 	first := version{ID: VersionID{1}, Stamp: 10, State: complete}
-	second := version{ID: VersionID{2}, Stamp: 30, State: complete, Chain: table.Chain{
-		Root: table.Ballot{Stamp: first.Stamp, ID: first.ID}}}
+	second := version{ID: VersionID{2}, Stamp: 30, State: complete, Chain: replica.Chain{
+		Root: replica.Ballot{Stamp: first.Stamp, ID: first.ID}}}
 	third := version{ID: VersionID{3}, Stamp: 20, State: complete, Multipart: true}
 	for _, n := range c.nodes[:2] {
 		for _, v := range []version{first, second, third} {
@@ -178,7 +179,7 @@ func TestSequenceIgnoresArrivalOrder(t *testing.T) {
 	c := newTestCluster(t, 8, 1<<20)
 	c.setBucket(bucket.Unversioned, bucket.Notifier)
 	states := []version{{ID: VersionID{1}, Stamp: 10},
-		{ID: VersionID{2}, Stamp: 50, Chain: table.Chain{Root: table.Ballot{Stamp: 10, ID: VersionID{1}}}},
+		{ID: VersionID{2}, Stamp: 50, Chain: replica.Chain{Root: replica.Ballot{Stamp: 10, ID: VersionID{1}}}},
 		{ID: VersionID{3}, Stamp: 20}, {ID: VersionID{4}, Stamp: 30}}
 	for i, arrivals := range [][]int{{0, 1, 2}, {0, 2, 3, 1}, {3, 2, 1, 0}} {
 		for _, n := range arrivals {
@@ -211,7 +212,7 @@ func TestRetractedVersion(t *testing.T) {
 		attempt := func() (name string) {
 			a.must(func(ctx context.Context, s *Store) error {
 				_, err := s.tables.WriteOne(ctx, table.Write{PK: pkOf(testBucket), Items: []table.Item{{
-					Voted: func(stamp hlc.Stamp) ([]table.Row, error) {
+					Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
 						v := version{ID: VersionID{1}, Stamp: stamp, State: marker, Kept: bucket.Versioned}
 						name = v.name()
 						return tried.rows(s, "a", v)

@@ -5,12 +5,12 @@ import (
 
 	"granary/core/lib/kv"
 	"granary/core/store/block"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // verifyObject says what is wrong with an object row at rest: whether what it says of its content agrees with
 // itself and with the payload.
-func (r *Rows) verifyObject(reader *table.Reader, key []byte, o objectRow) error {
+func (r *Rows) verifyObject(reader *replica.Reader, key []byte, o objectRow) error {
 	v := o.Winner
 	switch v.State {
 	case complete, marker, removed, moved:
@@ -42,7 +42,7 @@ func (r *Rows) verifyObject(reader *table.Reader, key []byte, o objectRow) error
 }
 
 // verifyContent says what is wrong with a content row at rest.
-func verifyContent(_ *table.Reader, at table.Address, c contentRow) error {
+func verifyContent(_ *replica.Reader, at replica.Address, c contentRow) error {
 	if _, ok := ownerOf(at.Sort); !ok || len(c.Hashes)%hashLen != 0 || len(c.Hashes) > segmentBlocks*hashLen {
 		return fmt.Errorf("a key of %d bytes, %d bytes of hashes", len(at.Sort), len(c.Hashes))
 	}
@@ -51,5 +51,5 @@ func verifyContent(_ *table.Reader, at table.Address, c contentRow) error {
 
 // Owned reports whether a store at rest has content of an owner.
 func (r *Rows) Owned(at kv.Reader, ref block.Ref) bool {
-	return r.listed(table.NewReader(at, pkOf(ref.Bucket)), []byte(ref.Key), ref.Owner)
+	return r.listed(replica.NewReader(at, pkOf(ref.Bucket)), []byte(ref.Key), ref.Owner)
 }

@@ -25,6 +25,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/netsim"
 	"granary/sim/disk"
 	simnet "granary/sim/net"
@@ -189,7 +190,7 @@ func (n *testNode) compose(tr rpc.Transport) {
 		return rpc.Route{}, false
 	}})
 	group := rt.NewGroup(n.env, n.env.Background())
-	reg := &table.Registry{}
+	reg := &replica.Registry{}
 	rows, refs := RegisterTables(reg, bucket.RegisterTables(reg)), block.RegisterTables(reg)
 	engine := quorum.New(n.env, group)
 	n.jobs = job.NewRegistry(n.env)
@@ -363,7 +364,7 @@ func (n *testNode) rows() rowsAt {
 	n.c.t.Helper()
 	all := rowsAt{map[string]objectRow{}, map[VersionID]bool{}, map[string]garbageRow{}, 0, nil}
 	n.must(func(ctx context.Context, s *Store) error {
-		return n.tables.Local(pkOf(testBucket), func(r *table.Reader) error {
+		return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
 			return errors.Join(
 				s.rows.objects.Scan(r, nil, nil, func(k []byte, v objectRow) bool {
 					all.objects[string(k)] = v

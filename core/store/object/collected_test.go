@@ -9,7 +9,6 @@ import (
 
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
-	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -30,7 +29,7 @@ func (n *testNode) now() (stamp hlc.Stamp) {
 func (n *testNode) gcState() (gc replica.GCState) {
 	n.c.t.Helper()
 	n.must(func(context.Context, *Store) error {
-		return n.tables.Local(pkOf(testBucket), func(r *table.Reader) (err error) {
+		return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) (err error) {
 			gc, err = r.GCState()
 			return err
 		})
@@ -114,14 +113,14 @@ func TestUploadBesideGarbageCollection(t *testing.T) {
 }
 
 // copyOf is what a node has of an object, with its content, as a message has it that is long on its way.
-func (n *testNode) copyOf(k Key) (rows []table.Row) {
+func (n *testNode) copyOf(k Key) (rows []replica.Row) {
 	n.c.t.Helper()
-	take := func(row table.Row) {
+	take := func(row replica.Row) {
 		row.Sort, row.Value = bytes.Clone(row.Sort), bytes.Clone(row.Value)
 		rows = append(rows, row)
 	}
 	n.must(func(_ context.Context, s *Store) error {
-		return n.tables.Local(pkOf(testBucket), func(r *table.Reader) error {
+		return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
 			o, ok, err := s.rows.objects.Get(r, []byte(k))
 			if !ok || err != nil {
 				return errors.Join(err, errors.New("no story: it is not there"))
@@ -138,10 +137,10 @@ func (n *testNode) copyOf(k Key) (rows []table.Row) {
 }
 
 // comes brings rows to a node, which may refuse them.
-func (n *testNode) comes(from table.Origin, rows []table.Row) {
+func (n *testNode) comes(from replica.Origin, rows []replica.Row) {
 	n.c.t.Helper()
 	err := n.do(func(ctx context.Context, _ *Store) error {
-		return n.tables.Change(ctx, func(open func([]byte) *table.Tx) error {
+		return n.tables.Change(ctx, func(open func([]byte) *replica.Tx) error {
 			_, err := open(pkOf(testBucket)).Offer(from, rows)
 			return err
 		})
@@ -165,7 +164,7 @@ func TestLateCopy(t *testing.T) {
 	a.remove("k")
 	c.collected("k")
 	for range 2 {
-		b.comes(table.Unsynced, late)
+		b.comes(replica.Unsynced, late)
 		c.run(time.Minute)
 		for _, n := range c.nodes {
 			n.absent("k")
@@ -197,7 +196,7 @@ func TestContentOfWhatIsGone(t *testing.T) {
 			return nil
 		})
 	})
-	a.comes(table.AntiEntropy, late)
+	a.comes(replica.AntiEntropy, late)
 	err := a.do(func(ctx context.Context, s *Store) error {
 		_, err := get(ctx, s, "k")
 		return err

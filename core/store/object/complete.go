@@ -13,6 +13,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Complete makes the object of its parts. Repeated with the same parts it returns the same object, and wins
@@ -60,10 +61,10 @@ func (s *Store) Complete(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 	for _, a := range all {
 		up.Size += a.Size
 	}
-	info, err := s.commitWith(ctx, b, k, v, nil, nil, func(stamped version) ([]table.Row, error) {
+	info, err := s.commitWith(ctx, b, k, v, nil, nil, func(stamped version) ([]replica.Row, error) {
 		return s.doneRow(k, id, up, stamped)
 	})
-	var r *table.Refusal
+	var r *replica.Refusal
 	if !errors.As(err, &r) {
 		return info, err
 	}
@@ -77,10 +78,10 @@ func (s *Store) Complete(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 	return info, err
 }
 
-func (s *Store) doneRow(k Key, id UploadID, up uploadRow, v version) ([]table.Row, error) {
+func (s *Store) doneRow(k Key, id UploadID, up uploadRow, v version) ([]replica.Row, error) {
 	up.State, up.Done, up.Ended = uploadCompleted, &v, v.Stamp
 	row, err := s.rows.uploads.Row(uploadSort(k, id), up)
-	return []table.Row{row}, err
+	return []replica.Row{row}, err
 }
 
 // completed answers a repeated Complete: it makes sure that the first one's batch is at a write quorum, as it
@@ -99,8 +100,8 @@ func (s *Store) completed(ctx context.Context, b bucket.BucketID, k Key, id Uplo
 		return Info{}, err
 	}
 	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + quote(k), PK: pkOf(b),
-		Origin: table.WriteBack, Items: []table.Item{{With: append(rows, state...)}}})
-	var r *table.Refusal
+		Origin: replica.WriteBack, Items: []table.Item{{With: append(rows, state...)}}})
+	var r *replica.Refusal
 	if errors.As(err, &r) && r.Code == refusedOverwritten || errors.Is(err, quorum.ErrTooOld) {
 		err = nil // it was completed, and since then replaced
 	}

@@ -8,6 +8,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // ErrPrecondition means that the present object does not meet the condition of a write.
@@ -26,7 +27,7 @@ type Condition struct {
 	// first attempt succeeded succeeds again, although the condition does not hold any more.
 	Request []byte
 	// state, if not zero: the object is as it was with this head.
-	state table.Head
+	state replica.Head
 }
 
 type conditionKey struct{}
@@ -98,20 +99,20 @@ func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key) er
 // writeIf writes a version if the condition holds for the present one. rows makes the batch of the version
 // with its place in the order.
 func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Condition, v version,
-	rows func(version) ([]table.Row, error)) (version, error) {
+	rows func(version) ([]replica.Row, error)) (version, error) {
 	row, err := rowOf(b, k, "", objectArgs{Data: true})
 	if err != nil {
 		return v, err
 	}
 	v.Request = c.Request
-	var made []table.Row
+	var made []replica.Row
 	write := table.Conditional{Subject: "object " + quote(k), Row: row, ID: v.ID, Began: v.Began,
 		Judge: func(f *table.Fetched) error {
 			now, _, err := table.Joined(f, s.rows.objects, row.Sort)
 			if err != nil {
 				return err
 			}
-			if err = c.Judge(k, now.Winner.ETag.String()); err == nil && c.state != (table.Head{}) &&
+			if err = c.Judge(k, now.Winner.ETag.String()); err == nil && c.state != (replica.Head{}) &&
 				c.state != now.Winner.head() {
 				err = errPassed
 			}
@@ -120,11 +121,11 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 			}
 			return err
 		},
-		Make: func(h table.Head) (_ []table.Row, err error) {
+		Make: func(h replica.Head) (_ []replica.Row, err error) {
 			made, err = rows(v.at(h))
 			return made, err
 		}}
-	var head table.Head
+	var head replica.Head
 	durable := false
 	if v.Kept == bucket.Unversioned {
 		head, err = s.tables.WriteIf(ctx, write)
@@ -134,7 +135,7 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	var before doneBefore
 	if errors.As(err, &before) {
 		s.env.Sometimes("a conditional write was repeated", true)
-		if v = before.version; v.Amended != (table.Head{}) { // its row was stored before it was changed
+		if v = before.version; v.Amended != (replica.Head{}) { // its row was stored before it was changed
 			return v, nil
 		}
 		made, err = s.rowsOf(k, v)
@@ -151,8 +152,8 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 }
 
 // at returns the version with its place in the order.
-func (v version) at(h table.Head) version {
-	v.Stamp, v.Chain, v.Amended, v.Copied = h.Stamp, h.Chain, table.Head{}, 0
+func (v version) at(h replica.Head) version {
+	v.Stamp, v.Chain, v.Amended, v.Copied = h.Stamp, h.Chain, replica.Head{}, 0
 	v.Guarded, v.Bypass, v.Pending = false, false, false
 	return v
 }

@@ -10,7 +10,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Copy stores the source under another key. headers replace those of the source unless nil. Blocks are not
@@ -71,7 +71,7 @@ func (s *Store) Copy(ctx context.Context, b bucket.BucketID, k Key, src CopySour
 		if err != nil {
 			return Info{}, err
 		}
-		return s.commit(ctx, b, k, v, []table.Row{payload}, nil)
+		return s.commit(ctx, b, k, v, []replica.Row{payload}, nil)
 	}
 	return s.copyBlocks(ctx, b, k, o, v)
 }

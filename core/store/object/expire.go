@@ -16,7 +16,7 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 const (
@@ -43,11 +43,11 @@ type Expired struct {
 // expiring is one thing that is to go.
 type expiring struct {
 	key     Key
-	name    string     // of a version that goes for good; empty: the object is deleted
-	head    table.Head // the state that was judged
-	last    bool       // the version is a delete marker that nothing is behind
-	upload  *UploadID  // nil: it is no upload
-	size    int64      // bytes that come free
+	name    string       // of a version that goes for good; empty: the object is deleted
+	head    replica.Head // the state that was judged
+	last    bool         // the version is a delete marker that nothing is behind
+	upload  *UploadID    // nil: it is no upload
+	size    int64        // bytes that come free
 	ignored bool
 }
 
@@ -84,7 +84,7 @@ func (s *Store) plan(b bucket.BucketID) ([]rt.NodeID, migration.Plan, error) {
 // Errors: migration.ErrOldLayout, migration.ErrSyncing.
 func (s *Store) page(b *bucket.Bucket, now time.Time, from []byte, plan migration.Plan) (*walk, error) {
 	w := &walk{s: s, b: b, now: now}
-	return w, s.tables.Local(pkOf(b.ID), func(r *table.Reader) error {
+	return w, s.tables.Local(pkOf(b.ID), func(r *replica.Reader) error {
 		if err := migration.AdmitRead(s.env, r.Records(), plan); err != nil {
 			return err
 		}
@@ -108,7 +108,7 @@ func (w *walk) full(kind byte, sort []byte) bool {
 }
 
 // objects judges objects with their versions.
-func (w *walk) objects(r *table.Reader, from []byte) error {
+func (w *walk) objects(r *replica.Reader, from []byte) error {
 	w.next = []byte{walkUploads}
 	var failed error
 	err := w.s.rows.objects.Scan(r, from, nil, func(sort []byte, o objectRow) bool {
@@ -125,7 +125,7 @@ func (w *walk) objects(r *table.Reader, from []byte) error {
 }
 
 // object judges an object.
-func (w *walk) object(r *table.Reader, k Key, current version) error {
+func (w *walk) object(r *replica.Reader, k Key, current version) error {
 	judged := w.b.Lifecycle.Object(w.s.lifecycleDay, w.now, string(k))
 	var newest version // its own row: the object row has another head if the version was restored
 	add := func(v version) {
@@ -159,7 +159,7 @@ func (w *walk) object(r *table.Reader, k Key, current version) error {
 
 // versions calls f for the versions of a key, the newest first. The null version has the first row, wherever
 // it belongs.
-func (w *walk) versions(r *table.Reader, k Key, f func(version)) error {
+func (w *walk) versions(r *replica.Reader, k Key, f func(version)) error {
 	var null *version
 	prefix := escapeKey(k)
 	err := w.s.rows.versions.Scan(r, prefix, after(prefix), func(_ []byte, o objectRow) bool {
@@ -188,7 +188,7 @@ func (w *walk) versions(r *table.Reader, k Key, f func(version)) error {
 }
 
 // uploads judges uploads in progress, whose parts follow them.
-func (w *walk) uploads(r *table.Reader, from []byte) error {
+func (w *walk) uploads(r *replica.Reader, from []byte) error {
 	var open *expiring
 	var began, last time.Time
 	end := func() {
@@ -261,7 +261,7 @@ func (s *Store) Expire(ctx context.Context, b *bucket.Bucket, now time.Time, fro
 
 // expire deletes one thing, if it still is as it was judged.
 func (s *Store) expire(ctx context.Context, b bucket.BucketID, e *expiring) (err error) {
-	ctx, cancel := s.env.WithTimeout(ctx, table.WriteTimeout)
+	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
 	switch {
 	case e.upload != nil:

@@ -11,7 +11,6 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -63,7 +62,7 @@ func splitGarbage(sort []byte) (k Key, id [16]byte, ok bool) {
 }
 
 // supersede follows every merge of an object row: of two versions, the older one leaves its content.
-func (r *Rows) supersede(tx *table.Tx, at table.Address, old *objectRow, in, joined objectRow) error {
+func (r *Rows) supersede(tx *replica.Tx, at replica.Address, old *objectRow, in, joined objectRow) error {
 	if old != nil {
 		if err := r.leave(tx, at.Sort, old.Winner, joined.Winner); err != nil {
 			return err
@@ -72,7 +71,7 @@ func (r *Rows) supersede(tx *table.Tx, at table.Address, old *objectRow, in, joi
 	if err := r.leave(tx, at.Sort, in.Winner, joined.Winner); err != nil {
 		return err
 	}
-	if tx.Origin() != table.Coordinator { // a new write outdates nothing
+	if tx.Origin() != replica.Coordinator { // a new write outdates nothing
 		r.flagObject(tx, at.Sort)
 	}
 	if in.Winner.Kept != bucket.Unversioned || in.Winner.head() != joined.Winner.head() {
@@ -82,14 +81,14 @@ func (r *Rows) supersede(tx *table.Tx, at table.Address, old *objectRow, in, joi
 }
 
 // yielded follows the removal of a row that is gone at other replicas.
-func (r *Rows) yielded(tx *table.Tx, at table.Address, old objectRow) error {
+func (r *Rows) yielded(tx *replica.Tx, at replica.Address, old objectRow) error {
 	return r.leave(tx, at.Sort, old.Winner, version{Stamp: tx.Now()})
 }
 
 // discard follows the end of a version, at the stamp of what replaced or deleted it. A payload goes at once,
 // since this replica has what replaced it whole. Blocks stay until nobody reads them, and every replica
 // knows. loose is as in garbageRow.
-func (r *Rows) discard(tx *table.Tx, key []byte, loser version, at hlc.Stamp, loose bool) error {
+func (r *Rows) discard(tx *replica.Tx, key []byte, loser version, at hlc.Stamp, loose bool) error {
 	switch {
 	case loser.Inline:
 		r.contents.Drop(tx, contentSort(key, block.Owner(loser.ID), 0))
@@ -110,13 +109,13 @@ func (r *Rows) discard(tx *table.Tx, key []byte, loser version, at hlc.Stamp, lo
 }
 
 // noteLoose notes an owner that no row names, with the time since when its upload may have ended.
-func (r *Rows) noteLoose(tx *table.Tx, key []byte, owner block.Owner, at hlc.Stamp) error {
+func (r *Rows) noteLoose(tx *replica.Tx, key []byte, owner block.Owner, at hlc.Stamp) error {
 	return r.garbage.Merge(tx, garbageSort(key, owner), garbageRow{At: at, Owners: owner[:], Loose: true})
 }
 
 // listedAhead follows every merge of content. A block list that was stored before the row that will name its
 // owner is noted: that row may never come.
-func (r *Rows) listedAhead(tx *table.Tx, at table.Address, old *contentRow, in, _ contentRow) error {
+func (r *Rows) listedAhead(tx *replica.Tx, at replica.Address, old *contentRow, in, _ contentRow) error {
 	owner, ok := ownerOf(at.Sort)
 	if !ok || in.Began == 0 || old != nil {
 		return nil
@@ -126,7 +125,7 @@ func (r *Rows) listedAhead(tx *table.Tx, at table.Address, old *contentRow, in, 
 
 // leftOver follows the repair of a row of a key. By the unreadable row, this replica may have had content
 // that no row names now. So all of the key's is looked at later. Cost: a read of the keys of that.
-func (r *Rows) leftOver(tx *table.Tx, key []byte) error {
+func (r *Rows) leftOver(tx *replica.Tx, key []byte) error {
 	prefix := escapeKey(Key(key))
 	var owners [][]byte
 	for _, sort := range r.contents.Sorts(&tx.Reader, prefix, after(prefix)) {
@@ -143,12 +142,12 @@ func (r *Rows) leftOver(tx *table.Tx, key []byte) error {
 
 // garbageKept keeps garbage until it is certain that all replicas know what replaced it. An open conditional
 // write of the key may name the owners, so garbage stays meanwhile, too.
-func (r *Rows) garbageKept(reader *table.Reader, at table.Address, _ garbageRow) (bool, error) {
+func (r *Rows) garbageKept(reader *replica.Reader, at replica.Address, _ garbageRow) (bool, error) {
 	gc, err := reader.GCState()
 	if err != nil || !gc.Final() {
 		return true, err
 	}
-	open, _, err := reader.Acceptor(table.Object, []byte(keyOf(at.Sort)))
+	open, _, err := reader.Acceptor(replica.Object, []byte(keyOf(at.Sort)))
 	return open.Accepted != nil, err
 }
 
@@ -156,7 +155,7 @@ func (r *Rows) garbageKept(reader *table.Reader, at table.Address, _ garbageRow)
 const freeMax = 256
 
 // free follows the removal of garbage: the content of its owners goes, but for those that a row names.
-func (r *Rows) free(tx *table.Tx, at table.Address, g garbageRow) error {
+func (r *Rows) free(tx *replica.Tx, at replica.Address, g garbageRow) error {
 	key := []byte(keyOf(at.Sort))
 	needed, err := r.named(&tx.Reader, key)
 	if err != nil {
@@ -184,7 +183,7 @@ func (r *Rows) free(tx *table.Tx, at table.Address, g garbageRow) error {
 
 // named returns the owners that an object and the attempts at parts of its key name. An upload may be open
 // although its object was here and was replaced: the only replica that knew its end was lost.
-func (r *Rows) named(reader *table.Reader, key []byte) (map[block.Owner]bool, error) {
+func (r *Rows) named(reader *replica.Reader, key []byte) (map[block.Owner]bool, error) {
 	all := map[block.Owner]bool{}
 	object, _, err := r.objects.Get(reader, key)
 	if object.Winner.exists() {
@@ -199,7 +198,7 @@ func (r *Rows) named(reader *table.Reader, key []byte) (map[block.Owner]bool, er
 }
 
 // attempts yields the attempts at parts of all uploads of a key, with the sort keys of their rows.
-func (r *Rows) attempts(reader *table.Reader, key []byte) iter.Seq2[block.Owner, []byte] {
+func (r *Rows) attempts(reader *replica.Reader, key []byte) iter.Seq2[block.Owner, []byte] {
 	return func(yield func(block.Owner, []byte) bool) {
 		prefix := escapeKey(Key(key))
 		for _, sort := range r.uploads.Sorts(reader, prefix, after(prefix)) {
@@ -214,13 +213,13 @@ func (r *Rows) attempts(reader *table.Reader, key []byte) iter.Seq2[block.Owner,
 }
 
 // listed reports whether there is content of an owner, readable or not.
-func (r *Rows) listed(reader *table.Reader, key []byte, owner block.Owner) bool {
+func (r *Rows) listed(reader *replica.Reader, key []byte, owner block.Owner) bool {
 	start := garbageSort(key, owner)
 	return r.contents.Any(reader, start, after(start))
 }
 
 // namedElsewhere reports whether a version of a key has an owner, or the garbage of a replaced one.
-func (r *Rows) namedElsewhere(reader *table.Reader, key []byte, owner block.Owner) (bool, error) {
+func (r *Rows) namedElsewhere(reader *replica.Reader, key []byte, owner block.Owner) (bool, error) {
 	if of, err := r.versionWith(reader, key, owner); of != nil || err != nil {
 		return true, err
 	}
@@ -228,9 +227,9 @@ func (r *Rows) namedElsewhere(reader *table.Reader, key []byte, owner block.Owne
 }
 
 // discarded reports whether garbage of a replaced object has an owner. It may be younger than other garbage.
-func (r *Rows) discarded(reader *table.Reader, key []byte, owner block.Owner) (found bool, err error) {
+func (r *Rows) discarded(reader *replica.Reader, key []byte, owner block.Owner) (found bool, err error) {
 	prefix := escapeKey(Key(key))
-	err = r.garbage.ScanRows(reader, prefix, after(prefix), func(row table.Row) bool {
+	err = r.garbage.ScanRows(reader, prefix, after(prefix), func(row replica.Row) bool {
 		found = bytes.Contains(row.Value, owner[:])
 		return !found
 	})
@@ -239,7 +238,7 @@ func (r *Rows) discarded(reader *table.Reader, key []byte, owner block.Owner) (f
 
 // freeOwner drops an owner's content, and has the references to its blocks deleted. An unreadable block list
 // does not name them: their own look-up finds these.
-func (r *Rows) freeOwner(tx *table.Tx, key []byte, owner block.Owner) {
+func (r *Rows) freeOwner(tx *replica.Tx, key []byte, owner block.Owner) {
 	start := garbageSort(key, owner)
 	var hashes []byte
 	_ = r.contents.ScanReadable(&tx.Reader, start, after(start), func(_ []byte, c contentRow) bool {
@@ -257,7 +256,7 @@ func (r *Rows) freeOwner(tx *table.Tx, key []byte, owner block.Owner) {
 // attemptGone follows the removal of an attempt at a part, whose upload has ended. If neither the object,
 // nor a version, nor the garbage of a completion has it, its content goes next. They are searched without
 // decoding them, since there may be 10,000 attempts: the random id of an attempt is nowhere else.
-func (r *Rows) attemptGone(tx *table.Tx, at table.Address, old uploadRow) error {
+func (r *Rows) attemptGone(tx *replica.Tx, at replica.Address, old uploadRow) error {
 	k, id, ok := splitUpload(uploadOf(at.Sort))
 	if old.Part == nil || !ok {
 		return nil
@@ -288,7 +287,7 @@ func (r *Rows) attemptGone(tx *table.Tx, at table.Address, old uploadRow) error 
 }
 
 // completionHas reports whether the version that an upload became is kept and has an owner.
-func (r *Rows) completionHas(reader *table.Reader, k []byte, up table.Row, owner block.Owner) (found bool,
+func (r *Rows) completionHas(reader *replica.Reader, k []byte, up replica.Row, owner block.Owner) (found bool,
 	err error) {
 	if replica.PickUint(up.Value, 7, 20) == 0 { // the versioning in uploadRow.Done
 		return false, nil
@@ -297,7 +296,7 @@ func (r *Rows) completionHas(reader *table.Reader, k []byte, up table.Row, owner
 	root := cmp.Or(replica.PickUint(up.Value, 7, 16, 1, 1), replica.PickUint(up.Value, 7, 2))
 	placed := binary.BigEndian.AppendUint64(append(slices.Clip(key), sortOrder), ^root)
 	for _, start := range [][]byte{placed, append(slices.Clip(key), sortNull)} {
-		err = errors.Join(err, r.versions.ScanRows(reader, start, after(start), func(row table.Row) bool {
+		err = errors.Join(err, r.versions.ScanRows(reader, start, after(start), func(row replica.Row) bool {
 			found = found || bytes.Contains(row.Value, owner[:])
 			return !found
 		}))
@@ -310,6 +309,6 @@ func (r *Rows) completionHas(reader *table.Reader, k []byte, up table.Row, owner
 //
 // Cost: a read of all garbage.
 func (s *Store) Garbage() (bytes int64) {
-	_ = each(s, s.rows.garbage, func(_ table.Address, g garbageRow) { bytes += g.Size })
+	_ = each(s, s.rows.garbage, func(_ replica.Address, g garbageRow) { bytes += g.Size })
 	return bytes
 }

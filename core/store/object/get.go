@@ -13,6 +13,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // What a read asks of the replicas.
@@ -34,11 +35,11 @@ type objectArgs struct {
 // rowOf names the row of an object, or that of one of its versions, and the read of it.
 //
 // Errors: ErrBadVersion.
-func rowOf(b bucket.BucketID, k Key, version string, args objectArgs) (row table.RowQuery, err error) {
-	row = table.RowQuery{Table: table.Object, PK: pkOf(b), Sort: []byte(k)}
+func rowOf(b bucket.BucketID, k Key, version string, args objectArgs) (row replica.RowQuery, err error) {
+	row = replica.RowQuery{Table: replica.Object, PK: pkOf(b), Sort: []byte(k)}
 	row.Query.Name = fetchObject
 	if version != "" {
-		row.Table, row.Query.Name = table.Version, fetchVersion
+		row.Table, row.Query.Name = replica.Version, fetchVersion
 		if row.Sort, err = versionSort(k, version); err != nil {
 			return row, err
 		}
@@ -51,7 +52,7 @@ func rowOf(b bucket.BucketID, k Key, version string, args objectArgs) (row table
 
 // fetchObject returns an object's row and, if its content is wanted, the content row that it
 // begins in.
-func (s *Store) fetchObject(r *table.Reader, raw []byte) ([]table.Row, error) {
+func (s *Store) fetchObject(r *replica.Reader, raw []byte) ([]replica.Row, error) {
 	var args objectArgs
 	if err := codec.Unmarshal(raw, &args); err != nil {
 		return nil, err
@@ -61,7 +62,7 @@ func (s *Store) fetchObject(r *table.Reader, raw []byte) ([]table.Row, error) {
 		return nil, err
 	}
 	if !args.Data {
-		return []table.Row{row}, nil
+		return []replica.Row{row}, nil
 	}
 	o, err := s.rows.objects.Decode(row.Value)
 	if err != nil {
@@ -72,7 +73,7 @@ func (s *Store) fetchObject(r *table.Reader, raw []byte) ([]table.Row, error) {
 
 // fetchVersion is fetchObject for a version. An object that was written before there were versions is the
 // null version, and has no row as such.
-func (s *Store) fetchVersion(r *table.Reader, raw []byte) ([]table.Row, error) {
+func (s *Store) fetchVersion(r *replica.Reader, raw []byte) ([]replica.Row, error) {
 	var args objectArgs
 	if err := codec.Unmarshal(raw, &args); err != nil {
 		return nil, err
@@ -90,14 +91,14 @@ func (s *Store) fetchVersion(r *table.Reader, raw []byte) ([]table.Row, error) {
 	}
 	row, err := s.rows.versions.Row(args.Sort, o)
 	if err != nil || !args.Data {
-		return []table.Row{row}, err
+		return []replica.Row{row}, err
 	}
 	return s.withContent(r, row, o.Winner, args)
 }
 
 // withContent returns a row, and the content row of its version that a read begins with.
-func (s *Store) withContent(r *table.Reader, row table.Row, v version, args objectArgs) ([]table.Row, error) {
-	rows := []table.Row{row}
+func (s *Store) withContent(r *replica.Reader, row replica.Row, v version, args objectArgs) ([]replica.Row, error) {
+	rows := []replica.Row{row}
 	if sort, ok := v.contentAt(args.Key, GetOptions{Offset: args.Offset, Part: args.Part}); ok {
 		return appendRow(rows, s.rows.contents, r, sort)
 	}
@@ -105,7 +106,7 @@ func (s *Store) withContent(r *table.Reader, row table.Row, v version, args obje
 }
 
 // pruneContent keeps the content of versions that lost from being sent to replicas.
-func (s *Store) pruneContent(f *table.Fetched, of *table.Table[objectRow]) {
+func (s *Store) pruneContent(f *table.Fetched, of *replica.Table[objectRow]) {
 	rows, versions, err := table.JoinedAll(f, of)
 	if err != nil || len(rows) != 1 {
 		return
@@ -122,7 +123,7 @@ func (s *Store) pruneContent(f *table.Fetched, of *table.Table[objectRow]) {
 	})
 }
 
-func appendRow[T any](rows []table.Row, t *table.Table[T], r *table.Reader, sort []byte) ([]table.Row,
+func appendRow[T any](rows []replica.Row, t *replica.Table[T], r *replica.Reader, sort []byte) ([]replica.Row,
 	error) {
 	row, ok, err := t.GetRow(r, sort)
 	if ok {
@@ -132,7 +133,7 @@ func appendRow[T any](rows []table.Row, t *table.Table[T], r *table.Reader, sort
 }
 
 // fetchSegment returns one segment of a block list; its argument is the row's sort key.
-func (s *Store) fetchSegment(r *table.Reader, sort []byte) ([]table.Row, error) {
+func (s *Store) fetchSegment(r *replica.Reader, sort []byte) ([]replica.Row, error) {
 	return appendRow(nil, s.rows.contents, r, sort)
 }
 
@@ -424,7 +425,7 @@ type guess struct {
 func (s *Store) speculate(ctx context.Context, b bucket.BucketID, k Key, opts GetOptions) *guess {
 	var v version
 	var segment contentRow
-	err := s.tables.Local(pkOf(b), func(r *table.Reader) error {
+	err := s.tables.Local(pkOf(b), func(r *replica.Reader) error {
 		row, _, err := s.rows.objects.Get(r, []byte(k))
 		v = row.Winner
 		if sort, ok := v.contentAt([]byte(k), opts); ok && err == nil && !v.Inline {

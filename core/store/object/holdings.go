@@ -7,7 +7,6 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -30,7 +29,7 @@ const holdingsPage = 1024
 func (s *Store) Holdings() (Holdings, error) {
 	h := &holdings{s: s, Holdings: Holdings{Needs: map[block.Owner][]block.Hash{},
 		Usage: map[bucket.BucketID]Usage{}}, lists: map[string][]byte{}}
-	err := each(s, s.rows.contents, func(at table.Address, c contentRow) {
+	err := each(s, s.rows.contents, func(at replica.Address, c contentRow) {
 		h.lists[string(at.Sort)] = append([]byte(nil), c.Hashes...)
 	})
 	for _, f := range []func() error{h.uploads, h.objects, h.garbage} {
@@ -57,13 +56,13 @@ func (h *holdings) loose(format string, args ...any) {
 }
 
 // use adds to the usage of the bucket of a row.
-func (h *holdings) use(at table.Address, u Usage) {
+func (h *holdings) use(at replica.Address, u Usage) {
 	b := bucketOf(at.PK)
 	h.Usage[b] = h.Usage[b].Add(u)
 }
 
 // chargeOf returns what quotas charge for a decoded row.
-func chargeOf[T any](t *table.Table[T], at table.Address, v T) int64 {
+func chargeOf[T any](t *replica.Table[T], at replica.Address, v T) int64 {
 	row, err := t.Row(at.Sort, v)
 	if err != nil {
 		rt.Break("a stored row cannot be encoded again: %v", err)
@@ -72,7 +71,7 @@ func chargeOf[T any](t *table.Table[T], at table.Address, v T) int64 {
 }
 
 // each calls f for all rows of a table at this node.
-func each[T any](s *Store, t *table.Table[T], f func(table.Address, T)) error {
+func each[T any](s *Store, t *replica.Table[T], f func(replica.Address, T)) error {
 	for from, more := []byte(nil), true; more; more = from != nil {
 		var err error
 		if from, err = t.Walk(s.tables.Store, from, holdingsPage, f); err != nil {
@@ -100,7 +99,7 @@ func (h *holdings) need(key Key, owner block.Owner, blocks int) {
 
 func (h *holdings) uploads() error {
 	open := map[string]bool{}
-	err := each(h.s, h.s.rows.uploads, func(at table.Address, u uploadRow) {
+	err := each(h.s, h.s.rows.uploads, func(at replica.Address, u uploadRow) {
 		if u.open() {
 			h.use(at, Usage{Uploads: 1, Metadata: chargeOf(h.s.rows.uploads, at, u)})
 			open[string(at.PK)+string(at.Sort)] = true
@@ -109,7 +108,7 @@ func (h *holdings) uploads() error {
 	if err != nil {
 		return err
 	}
-	return each(h.s, h.s.rows.uploads, func(at table.Address, u uploadRow) {
+	return each(h.s, h.s.rows.uploads, func(at replica.Address, u uploadRow) {
 		if u.Part == nil || len(at.Sort) < partTail {
 			return
 		}
@@ -125,7 +124,7 @@ func (h *holdings) uploads() error {
 
 func (h *holdings) objects() error {
 	return errors.Join(
-		each(h.s, h.s.rows.objects, func(at table.Address, o objectRow) {
+		each(h.s, h.s.rows.objects, func(at replica.Address, o objectRow) {
 			if v := o.Winner; v.exists() {
 				h.use(at, Usage{Objects: 1})
 				if v.Kept == bucket.Unversioned {
@@ -137,7 +136,7 @@ func (h *holdings) objects() error {
 			}
 			h.version(Key(at.Sort), o.Winner)
 		}),
-		each(h.s, h.s.rows.versions, func(at table.Address, o objectRow) {
+		each(h.s, h.s.rows.versions, func(at replica.Address, o objectRow) {
 			h.version(keyOf(at.Sort), o.Winner)
 			if o.Winner.exists() {
 				h.use(at, Usage{Bytes: o.Winner.Size})
@@ -163,7 +162,7 @@ func (h *holdings) version(k Key, v version) {
 }
 
 func (h *holdings) garbage() error {
-	return each(h.s, h.s.rows.garbage, func(at table.Address, g garbageRow) {
+	return each(h.s, h.s.rows.garbage, func(at replica.Address, g garbageRow) {
 		k, id, _ := splitGarbage(at.Sort)
 		h.loose("garbage %x of key %s", id, quote(k))
 	})

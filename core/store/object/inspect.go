@@ -10,7 +10,7 @@ import (
 
 	"granary/core/store/block"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Inspection asks a replica for its copy of a listed version, and for some of its blocks.
@@ -46,7 +46,7 @@ func (s *Store) Inspect(b bucket.BucketID, q Inspection) (out Inspected, err err
 		return out, err
 	}
 	older := func(v version) bool { return v.head().Stamp.Time().Before(time.UnixMilli(q.Modified).UTC()) }
-	err = s.tables.Local(query.PK, func(r *table.Reader) error {
+	err = s.tables.Local(query.PK, func(r *replica.Reader) error {
 		now, _, err := s.rows.objects.Get(r, []byte(q.Key))
 		if err != nil {
 			return err
@@ -73,7 +73,7 @@ func (s *Store) Inspect(b bucket.BucketID, q Inspection) (out Inspected, err err
 	return out, err
 }
 
-func (s *Store) inspectContent(r *table.Reader, v version, q Inspection) (out Inspected, err error) {
+func (s *Store) inspectContent(r *replica.Reader, v version, q Inspection) (out Inspected, err error) {
 	if v.Inline {
 		c, _, err := s.rows.contents.Get(r, contentSort([]byte(q.Key), block.Owner(v.ID), 0))
 		if err != nil || int64(len(c.Data)) != v.Size+v.overhead() {
@@ -106,8 +106,8 @@ func (s *Store) inspectContent(r *table.Reader, v version, q Inspection) (out In
 // Cost: a binary search, with one count in the Merkle tree for each bit that tells the key from others.
 func (s *Store) KeyAt(b bucket.BucketID, rank uint64) (key Key, err error) {
 	before := func(end []byte) (n uint64) {
-		err = cmp.Or(err, s.tables.Local(pkOf(b), func(r *table.Reader) error {
-			n = uint64(s.tables.LocalUsage(r, table.Object, nil, end).Count)
+		err = cmp.Or(err, s.tables.Local(pkOf(b), func(r *replica.Reader) error {
+			n = uint64(s.tables.LocalUsage(r, replica.Object, nil, end).Count)
 			return nil
 		}))
 		return n
@@ -124,8 +124,8 @@ func (s *Store) KeyAt(b bucket.BucketID, rank uint64) (key Key, err error) {
 	if err != nil {
 		return "", err
 	}
-	err = s.tables.Local(pkOf(b), func(r *table.Reader) error {
-		return s.rows.objects.ScanRows(r, bytes.TrimRight(start, "\x00"), nil, func(row table.Row) bool {
+	err = s.tables.Local(pkOf(b), func(r *replica.Reader) error {
+		return s.rows.objects.ScanRows(r, bytes.TrimRight(start, "\x00"), nil, func(row replica.Row) bool {
 			key = Key(row.Sort) // or that of a tombstone before it
 			return false
 		})

@@ -56,7 +56,7 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (Page,
 // from the second look on, the page may end before the first key in which they differ.
 func listObjects[V any](ctx context.Context, s *Store, decode func([]byte) (V, error), q table.ListRequest) (
 	table.ListResult[V], error) {
-	ctx, cancel := s.env.WithTimeout(ctx, table.ReadTimeout)
+	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	for held := false; ; held = true {
 		res, err := table.ListAs(ctx, s.tables, s.rows.objects, q, decode)
@@ -137,7 +137,7 @@ func entryOf(k Key, row []byte) (Entry, error) {
 // Empty reports whether a read quorum knows of no complete object, and of no version or delete marker, in a
 // bucket: 2 rounds.
 func (s *Store) Empty(ctx context.Context, b bucket.BucketID) (bool, error) {
-	for _, of := range []*table.Table[objectRow]{s.rows.objects, s.rows.versions} {
+	for _, of := range []*replica.Table[objectRow]{s.rows.objects, s.rows.versions} {
 		page, err := table.ListRows(ctx, s.tables, of, table.ListRequest{Subject: "objects", PK: pkOf(b),
 			Max: 1})
 		if err != nil || len(page.Items) > 0 {

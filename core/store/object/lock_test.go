@@ -11,6 +11,7 @@ import (
 	"granary/core/layout"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/netsim"
 	"granary/sim/sched"
 )
@@ -244,11 +245,11 @@ func TestReplicasRefuse(t *testing.T) {
 // TestLateRows: no write from before a lock replaces the version, nor the news that it moved.
 func TestLateRows(t *testing.T) {
 	held := version{ID: VersionID{1}, Stamp: 10, State: complete, Kept: bucket.Suspended, Guarded: true,
-		Lock: Lock{Hold: true}, Amended: table.Head{Stamp: 20, ID: VersionID{9},
-			Chain: table.Chain{Root: table.Ballot{Stamp: 10, ID: VersionID{1}}}}}
+		Lock: Lock{Hold: true}, Amended: replica.Head{Stamp: 20, ID: VersionID{9},
+			Chain: replica.Chain{Root: replica.Ballot{Stamp: 10, ID: VersionID{1}}}}}
 	for _, late := range []version{
 		{ID: VersionID{2}, Stamp: 15, State: complete, Kept: bucket.Suspended},
-		{ID: VersionID{1}, Stamp: 10, State: moved, Amended: table.Head{Stamp: 30, ID: VersionID{1}}},
+		{ID: VersionID{1}, Stamp: 10, State: moved, Amended: replica.Head{Stamp: 30, ID: VersionID{1}}},
 	} {
 		a, b := objectRow{Winner: held}, objectRow{Winner: late}
 		if !a.joinVersion(b).Winner.Lock.Hold || !b.joinVersion(a).Winner.Lock.Hold {

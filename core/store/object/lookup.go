@@ -14,7 +14,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // ReferencesJob is the name of the job that looks up the owners of references to blocks.
@@ -108,7 +108,7 @@ func (l *lookUps) lookUp(ctx context.Context, b bucket.BucketID, all []*heldOwne
 	lock := l.s.env.NewLock()
 	err = rt.Each(ctx, l.s.env, "look up owners", len(set.Nodes), len(set.Nodes),
 		func(ctx context.Context, i int) error {
-			ctx, cancel := l.s.env.WithTimeout(ctx, table.ReadTimeout)
+			ctx, cancel := l.s.env.WithTimeout(ctx, replica.ReadTimeout)
 			defer cancel()
 			resp, err := methodLookUp.Call(ctx, l.s.endpoint, set.Nodes[i], req)
 			if err != nil {
@@ -157,10 +157,10 @@ var methodLookUp = rpc.NewMethod[lookUpRequest, lookUpResponse]("object.look_up"
 func (s *Store) handleLookUp(ctx context.Context, _ rt.NodeID, req *lookUpRequest) (*lookUpResponse, error) {
 	if len(req.Owners) > lookUpMax {
 		return nil, fmt.Errorf("%d owners looked up at once, at most %d: %w", len(req.Owners), lookUpMax,
-			table.ErrMalformedRow)
+			replica.ErrMalformedRow)
 	}
 	resp := &lookUpResponse{Gone: make([]bool, len(req.Owners))}
-	err := s.tables.Change(ctx, func(rows func([]byte) *table.Tx) (err error) {
+	err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 		tx := rows(pkOf(req.Bucket))
 		if err = migration.AdmitStable(s.env, tx.Records(), req.Version); err != nil {
 			return err // what names them may be missing here
@@ -178,11 +178,11 @@ func (s *Store) handleLookUp(ctx context.Context, _ rt.NodeID, req *lookUpReques
 // gone reports whether nothing names an owner here, and nothing ever will: an upload that began before the
 // purge mark cannot be committed any more. If that is too early to say, the owner is noted, so that a GC
 // round follows.
-func (r *Rows) gone(tx *table.Tx, o lookedUp) (bool, error) {
+func (r *Rows) gone(tx *replica.Tx, o lookedUp) (bool, error) {
 	if r.listed(&tx.Reader, o.Key, o.Owner) {
 		return false, nil
 	}
-	open, _, err := tx.Acceptor(table.Object, o.Key)
+	open, _, err := tx.Acceptor(replica.Object, o.Key)
 	if err != nil || open.Accepted != nil { // it may name the owner
 		return false, err
 	}

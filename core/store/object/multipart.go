@@ -10,6 +10,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 const (
@@ -18,7 +19,7 @@ const (
 )
 
 // fetchUpload returns an upload's row; its argument is the sort key.
-func (s *Store) fetchUpload(r *table.Reader, sort []byte) ([]table.Row, error) {
+func (s *Store) fetchUpload(r *replica.Reader, sort []byte) ([]replica.Row, error) {
 	return appendRow(nil, s.rows.uploads, r, sort)
 }
 
@@ -130,7 +131,7 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 		return PartInfo{}, err
 	}
 	var info PartInfo
-	err = g.finish(ctx, size, func(with []table.Row, ahead *table.Speculative) (err error) {
+	err = g.finish(ctx, size, func(with []replica.Row, ahead *table.Speculative) (err error) {
 		p := partRow{Size: g.size, ETag: newETag(sums.ETag), Checksums: sums.OfPart(up.Algo, up.Type),
 			BlockSize: g.room}
 		if p.EncryptedSums, err = encryptSums(key, subject{g.ref, size}, p.Checksums); err != nil {
@@ -158,7 +159,7 @@ func (s Sums) OfPart(algo, typ string) []Checksum {
 
 // savePart makes an attempt at a part count: its row, and the upload's own for replicas that missed it, in
 // one batch.
-func (s *Store) savePart(ctx context.Context, ref block.Ref, up uploadRow, p partRow, with []table.Row,
+func (s *Store) savePart(ctx context.Context, ref block.Ref, up uploadRow, p partRow, with []replica.Row,
 	w table.Write) (PartInfo, error) {
 	k, id, n := Key(ref.Key), UploadID(ref.Upload), ref.Part
 	var err error
@@ -178,14 +179,14 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up uploadRow, p par
 		return PartInfo{}, err
 	}
 	w.Subject, w.PK = fmt.Sprintf("part %d of %s", n, quote(k)), pkOf(ref.Bucket)
-	w.Items = []table.Item{{With: append([]table.Row{upRow, row}, with...)}}
+	w.Items = []table.Item{{With: append([]replica.Row{upRow, row}, with...)}}
 	_, err = s.tables.WriteOne(ctx, w)
 	return p.info(n), refusal(err)
 }
 
 // refusal turns a replica's refusal into the error that a client knows.
 func refusal(err error) error {
-	var r *table.Refusal
+	var r *replica.Refusal
 	if !errors.As(err, &r) || errors.Is(err, bucket.ErrClosed) {
 		return err
 	}
@@ -195,7 +196,7 @@ func refusal(err error) error {
 	switch r.Code {
 	case refusedAttempts:
 		return fmt.Errorf("%w: %w", ErrInvalidPart, r)
-	case table.RefusedLate:
+	case replica.RefusedLate:
 		return fmt.Errorf("%w: %w", ErrTooSlow, r)
 	}
 	return fmt.Errorf("%w: %w", ErrNoSuchUpload, r)
@@ -224,7 +225,7 @@ func (s *Store) AbortUploads(ctx context.Context, b bucket.BucketID) error {
 		if err != nil {
 			return err
 		}
-		rows := make([]table.Row, len(page.Items))
+		rows := make([]replica.Row, len(page.Items))
 		for i, item := range page.Items {
 			up := item.Value
 			up.State, up.Ended = uploadAborted, ended
@@ -242,12 +243,12 @@ func (s *Store) AbortUploads(ctx context.Context, b bucket.BucketID) error {
 
 // endUploads writes the rows of aborted uploads, which replicas may not refuse although the bucket takes no
 // writes.
-func (s *Store) endUploads(ctx context.Context, b bucket.BucketID, rows []table.Row) error {
+func (s *Store) endUploads(ctx context.Context, b bucket.BucketID, rows []replica.Row) error {
 	if len(rows) == 0 {
 		return nil
 	}
 	_, err := s.tables.WriteOne(ctx, table.Write{Subject: "end of uploads", PK: pkOf(b),
-		Origin: table.ReadRepair, Items: []table.Item{{With: rows}}})
+		Origin: replica.ReadRepair, Items: []table.Item{{With: rows}}})
 	return err
 }
 
@@ -265,7 +266,7 @@ func (s *Store) Abort(ctx context.Context, b bucket.BucketID, k Key, id UploadID
 	}
 	start, end := partsRange(k, id, 0, PartMax)
 	parts, err := s.tables.Usage(ctx, pkOf(b), "parts of "+quote(k),
-		table.Span{Table: table.Upload, Start: start, End: end})
+		table.Span{Table: replica.Upload, Start: start, End: end})
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // TestRefusedCompletion: an abort overtakes a completion at two replicas, and the third stores the object. So
@@ -25,7 +25,7 @@ func TestRefusedCompletion(t *testing.T) {
 	for _, n := range c.nodes[1:] {
 		n.must(func(ctx context.Context, s *Store) error {
 			row, err := s.rows.uploads.Row(uploadSort("k", u.id), uploadRow{State: uploadAborted, Ended: 1})
-			return errors.Join(err, n.tables.Apply(ctx, pkOf(testBucket), []table.Row{row}))
+			return errors.Join(err, n.tables.Apply(ctx, pkOf(testBucket), []replica.Row{row}))
 		})
 	}
 	c.run(time.Second)
@@ -40,7 +40,7 @@ func TestRefusedCompletion(t *testing.T) {
 func TestReplannedWrite(t *testing.T) {
 	err := planned(context.Background(), func(as bucket.Versioning) error {
 		if as == bucket.Unversioned {
-			return &table.Refusal{Code: "bucket-versioning-" + bucket.Versioned.String()}
+			return &replica.Refusal{Code: "bucket-versioning-" + bucket.Versioned.String()}
 		}
 		return &quorum.Error{Op: "write"}
 	})

@@ -9,6 +9,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // partsFetched is how many part numbers one fetch covers: with all attempts at them, and the longest key, an
@@ -38,14 +39,14 @@ type partsArgs struct {
 }
 
 // fetchParts returns an upload's row and those of the attempts at some of its parts.
-func (s *Store) fetchParts(r *table.Reader, raw []byte) ([]table.Row, error) {
+func (s *Store) fetchParts(r *replica.Reader, raw []byte) ([]replica.Row, error) {
 	var args partsArgs
 	if err := codec.Unmarshal(raw, &args); err != nil {
 		return nil, err
 	}
 	k, id, ok := splitUpload(args.Sort)
 	if !ok {
-		return nil, fmt.Errorf("upload sort key %x: %w", args.Sort, table.ErrMalformedRow)
+		return nil, fmt.Errorf("upload sort key %x: %w", args.Sort, replica.ErrMalformedRow)
 	}
 	rows, err := appendRow(nil, s.rows.uploads, r, args.Sort)
 	if err != nil {
@@ -53,7 +54,7 @@ func (s *Store) fetchParts(r *table.Reader, raw []byte) ([]table.Row, error) {
 	}
 	start, end := partsRange(k, id, args.First, args.Last)
 	most := len(rows) + partsFetched*attemptsMax
-	err = s.rows.uploads.ScanRows(r, start, end, func(row table.Row) bool {
+	err = s.rows.uploads.ScanRows(r, start, end, func(row replica.Row) bool {
 		rows = append(rows, row)
 		return len(rows) <= most
 	})

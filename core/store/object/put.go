@@ -9,6 +9,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Put stores an object once body has ended with io.EOF and its Sums are in order; size is -1 when unknown.
@@ -87,7 +88,7 @@ func (s *Store) putInline(ctx context.Context, b bucket.BucketID, k Key, v versi
 	if err != nil {
 		return Info{}, err
 	}
-	return s.commit(ctx, b, k, v, []table.Row{payload}, nil)
+	return s.commit(ctx, b, k, v, []replica.Row{payload}, nil)
 }
 
 func (s *Store) putBlocks(ctx context.Context, b bucket.BucketID, k Key, v version, first *block.Buffer,
@@ -114,7 +115,7 @@ func (s *Store) putBlocks(ctx context.Context, b bucket.BucketID, k Key, v versi
 		return Info{}, err
 	}
 	var info Info
-	err = g.finish(ctx, size, func(with []table.Row, ahead *table.Speculative) (err error) {
+	err = g.finish(ctx, size, func(with []replica.Row, ahead *table.Speculative) (err error) {
 		info, err = s.commit(ctx, b, k, v, with, ahead)
 		return err
 	})

@@ -11,6 +11,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // errPassed means that the present state of a key is not the one any more that was looked at.
@@ -19,7 +20,7 @@ var errPassed = errors.New("another state has replaced it")
 // snapshot is the row of a version, with the rows of its content that a write of it needs.
 type snapshot struct {
 	version
-	content []table.Row
+	content []replica.Row
 }
 
 // rowName is the name by which the row of a version is read. An object from before versioning is the null
@@ -35,13 +36,13 @@ func (v version) outdatedBy(row version) bool {
 
 // copied reports whether v, the state of an object row, was written by replaceObject.
 func (v version) copied() bool {
-	return v.Amended != (table.Head{}) && (v.Kept != bucket.Unversioned || v.State == marker)
+	return v.Amended != (replica.Head{}) && (v.Kept != bucket.Unversioned || v.State == marker)
 }
 
 // hides reports whether v, the state of an object row, was restored without knowing of a newer version. That
 // happens if the write of that version was never acknowledged, and spread later.
 func (v version) hides(newest version) bool {
-	written := table.Head{Stamp: newest.Stamp, ID: newest.ID, Chain: newest.Chain}
+	written := replica.Head{Stamp: newest.Stamp, ID: newest.ID, Chain: newest.Chain}
 	return v.copied() && newest.kept() && written.Compare(v.head()) < 0 && (!v.kept() || newest.newerThan(v))
 }
 
@@ -49,7 +50,7 @@ func (v version) hides(newest version) bool {
 // if the write was never acknowledged, and only its version row spread before the replica that had both rows
 // was lost.
 func (v version) missed(newest version) bool {
-	return newest.kept() && newest.Kept == bucket.Versioned && newest.Amended == (table.Head{}) &&
+	return newest.kept() && newest.Kept == bucket.Versioned && newest.Amended == (replica.Head{}) &&
 		v.head().Compare(newest.head()) < 0
 }
 
@@ -164,7 +165,7 @@ func (s *Store) replaceObject(ctx context.Context, b bucket.BucketID, k Key, was
 			}
 			return err
 		},
-		Make: func(h table.Head) ([]table.Row, error) {
+		Make: func(h replica.Head) ([]replica.Row, error) {
 			v := next.version
 			if v.State == 0 {
 				v = version{ID: id, Stamp: h.Stamp, State: marker}

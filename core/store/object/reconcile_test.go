@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -145,7 +146,7 @@ func (n *testNode) unacknowledged(data string) (v version) {
 		rows, err := s.rowsOf("k", v)
 		payload, _ := s.rows.contents.Row(contentSort([]byte("k"), v.owners()[0], 0),
 			contentRow{Data: []byte(data)})
-		return errors.Join(err, n.tables.Apply(ctx, pkOf(testBucket), append([]table.Row{payload}, rows...)))
+		return errors.Join(err, n.tables.Apply(ctx, pkOf(testBucket), append([]replica.Row{payload}, rows...)))
 	})
 	return v
 }
@@ -262,7 +263,7 @@ func TestLostRetryLeavesNoContent(t *testing.T) {
 	first := a.unacknowledged("22")
 	c.run(time.Second)
 	a.writes("k", "1")
-	retry := first.at(table.Head{Stamp: a.now()})
+	retry := first.at(replica.Head{Stamp: a.now()})
 	a.must(func(ctx context.Context, s *Store) error {
 		rows, err := (&restamped{stamps: []hlc.Stamp{first.Stamp}}).rows(s, "k", retry)
 		return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), rows[:1]))
@@ -289,7 +290,7 @@ func TestVersionWithoutObjectRow(t *testing.T) {
 			rows, err := s.rowsOf("k", v)
 			payload, _ := s.rows.contents.Row(contentSort([]byte("k"), v.owners()[0], 0),
 				contentRow{Data: []byte("22")})
-			return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), []table.Row{payload, rows[0]}))
+			return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), []replica.Row{payload, rows[0]}))
 		})
 		c.startAll()
 		c.run(20 * time.Minute)

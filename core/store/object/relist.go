@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // The kinds of changes that are none: the consumer wants to know what is there.
@@ -60,7 +60,7 @@ func (s *Store) RelistMore(ctx context.Context, b bucket.BucketID, c bucket.Cons
 
 // list adds changes to the list of a consumer.
 func (s *Store) list(ctx context.Context, b bucket.BucketID, c bucket.Consumer, all []changeRow) error {
-	rows := make([]table.Row, len(all))
+	rows := make([]replica.Row, len(all))
 	for i, one := range all {
 		var err error
 		if rows[i], err = s.rows.changes.Row(changeSort(c, one.Stamp, s.newID()), one); err != nil {

@@ -10,6 +10,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // ErrNoSuchVersion means that a key has no version of that name.
@@ -114,7 +115,7 @@ func (s *Store) removeIf(ctx context.Context, b bucket.BucketID, k Key, c Condit
 	var v version
 	r.Err = planned(ctx, func(as bucket.Versioning) (err error) {
 		v, err = s.writeIf(ctx, b, k, c, version{ID: s.newID(), State: marker, Kept: as},
-			func(v version) ([]table.Row, error) { return s.rowsOf(k, v) })
+			func(v version) ([]replica.Row, error) { return s.rowsOf(k, v) })
 		return err
 	})
 	return v.deletion(r.Err)
@@ -147,14 +148,14 @@ func (s *Store) mark(ctx context.Context, b bucket.BucketID, all []Removal, whic
 		for _, k := range keys {
 			v := markers[k]
 			v.Kept = as
-			w.Items = append(w.Items, table.Item{Voted: func(stamp hlc.Stamp) ([]table.Row, error) {
-				return v.tried.rows(s, k, v.at(table.Head{Stamp: stamp}))
+			w.Items = append(w.Items, table.Item{Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
+				return v.tried.rows(s, k, v.at(replica.Head{Stamp: stamp}))
 			}})
 		}
 		var again []Key
 		for n, result := range s.tables.Write(ctx, w) {
 			k := keys[n]
-			v := markers[k].at(table.Head{Stamp: result.Stamp})
+			v := markers[k].at(replica.Head{Stamp: result.Stamp})
 			v.Kept = as
 			if done[first[k]].Err != nil { // some replicas refused the last attempt, and others may have it
 				result.Err = quorum.Incomplete(w.Subject, result.Err)

@@ -10,7 +10,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 )
 
@@ -57,14 +57,14 @@ type version struct {
 	EncryptedSums []byte `cbor:"14,keyasint,omitempty"`
 	// Class is the storage class that Headers name, empty for none: listings show it, and have no headers.
 	Class string `cbor:"15,keyasint,omitempty"`
-	// Chain is as in table.Head: not zero if the version was written under a condition.
-	Chain table.Chain `cbor:"16,keyasint,omitzero"`
+	// Chain is non-zero if a conditional write created the version; see replica.Head.
+	Chain replica.Chain `cbor:"16,keyasint,omitzero"`
 	// Request identifies the client's request, for retries of a conditional write; nil: unknown.
 	Request []byte `cbor:"17,keyasint,omitempty"`
 	// Began is when its upload began; 0 for what has no blocks, and for a multipart upload.
 	Began hlc.Stamp `cbor:"18,keyasint,omitempty"`
 	// Amended is the head of the row since the last amend; zero: none.
-	Amended table.Head `cbor:"19,keyasint,omitzero"`
+	Amended replica.Head `cbor:"19,keyasint,omitzero"`
 	// Kept is the versioning of the bucket when it was written. Unless that is bucket.Unversioned, the
 	// version has a row of its own.
 	Kept bucket.Versioning `cbor:"20,keyasint,omitempty"`
@@ -107,11 +107,11 @@ type part struct {
 }
 
 // head is the place of the row's state in the order of its writes.
-func (v version) head() table.Head {
-	if v.Amended != (table.Head{}) {
+func (v version) head() replica.Head {
+	if v.Amended != (replica.Head{}) {
 		return v.Amended
 	}
-	return table.Head{Stamp: v.Stamp, ID: v.ID, Chain: v.Chain}
+	return replica.Head{Stamp: v.Stamp, ID: v.ID, Chain: v.Chain}
 }
 
 func (v version) exists() bool { return v.State == complete }
@@ -180,10 +180,10 @@ func (v version) info(key Key) Info {
 // objectRow is the present state of a key, stored under it. Rows of versions have the same form.
 type objectRow struct {
 	Winner version `cbor:"1,keyasint"`
-	// Decided is the newest ballot that is over, see table.Def.
-	Decided table.Ballot `cbor:"3,keyasint,omitzero"`
-	// Lasted is, in an object row, the newest conditional write that made a version; see table.Def.
-	Lasted table.Position `cbor:"4,keyasint,omitzero"`
+	// Decided is the highest completed ballot; see replica.Def.
+	Decided replica.Ballot `cbor:"3,keyasint,omitzero"`
+	// Lasted is, in an object row, the position of the newest conditional write that created a version.
+	Lasted replica.Position `cbor:"4,keyasint,omitzero"`
 	// Applied is, in a version row, when Pending was last cleared. It makes that write newer than the closed
 	// timestamp, however old the change is.
 	Applied hlc.Stamp `cbor:"5,keyasint,omitempty"`
@@ -201,7 +201,7 @@ func (o objectRow) Join(p objectRow) objectRow {
 }
 
 // decide raises the decided ballot.
-func (o objectRow) decide(b table.Ballot) objectRow {
+func (o objectRow) decide(b replica.Ballot) objectRow {
 	o.Decided = b
 	return o
 }
@@ -238,7 +238,7 @@ func (o objectRow) project() objectRow {
 }
 
 // listed are the fields that project keeps.
-var listed = []table.Field{{Key: 1, In: []table.Field{
+var listed = []replica.Field{{Key: 1, In: []replica.Field{
 	{Key: 1}, {Key: 2}, {Key: 3}, {Key: 4}, {Key: 5}, {Key: 7}, {Key: 15}, {Key: 16}, {Key: 19}, {Key: 20},
 	{Key: 23}, {Key: 25},
 }}}
@@ -251,11 +251,11 @@ func summary(dst, row []byte) (projected []byte, live bool, err error) {
 
 // usageOfObject is the usage of an encoded object row: one object, and its size unless a version has that.
 // The row is charged unless it is a tombstone.
-func usageOfObject(sort, row []byte) (u table.Usage) {
+func usageOfObject(sort, row []byte) (u merkle.Usage) {
 	versioned := bucket.Versioning(replica.PickUint(row, 1, 20)) != bucket.Unversioned
 	switch s := state(replica.PickUint(row, 1, 3)); {
 	case s == complete && !versioned:
-		u = table.Usage{Count: 1, Bytes: int64(replica.PickUint(row, 1, 4))}
+		u = merkle.Usage{Count: 1, Bytes: int64(replica.PickUint(row, 1, 4))}
 	case s == complete:
 		u.Count = 1
 	case s != marker || !versioned:
@@ -266,13 +266,13 @@ func usageOfObject(sort, row []byte) (u table.Usage) {
 }
 
 // usageOfVersion is the usage of an encoded version row: one version, and its size.
-func usageOfVersion(sort, row []byte) (u table.Usage) {
+func usageOfVersion(sort, row []byte) (u merkle.Usage) {
 	charge := replica.RowCharge(len(sort), len(row))
 	switch state(replica.PickUint(row, 1, 3)) {
 	case complete:
-		return table.Usage{Count: 1, Bytes: int64(replica.PickUint(row, 1, 4)), Metadata: charge}
+		return merkle.Usage{Count: 1, Bytes: int64(replica.PickUint(row, 1, 4)), Metadata: charge}
 	case marker:
-		return table.Usage{Count: 1, Metadata: charge}
+		return merkle.Usage{Count: 1, Metadata: charge}
 	}
 	return u
 }
@@ -308,12 +308,12 @@ func ownerOf(sort []byte) (owner block.Owner, ok bool) {
 
 // Rows are the registered tables of this package.
 type Rows struct {
-	objects    *table.Table[objectRow]
-	garbage    *table.Table[garbageRow]
-	contents   *table.Table[contentRow]
-	uploads    *table.Table[uploadRow]
-	versions   *table.Table[objectRow]
-	changes    *table.Table[changeRow]
+	objects    *replica.Table[objectRow]
+	garbage    *replica.Table[garbageRow]
+	contents   *replica.Table[contentRow]
+	uploads    *replica.Table[uploadRow]
+	versions   *replica.Table[objectRow]
+	changes    *replica.Table[changeRow]
 	writeLocks *bucket.Rows
 	// freed is told of the owners whose content went here. Set by New, before any row is merged.
 	freed func(bucket.BucketID, block.Owner, []byte)
@@ -336,47 +336,47 @@ func bucketOf(pk []byte) bucket.BucketID { return bucket.BucketID(pk[:len(bucket
 
 // RegisterTables adds this package's tables to a node's registry. A write into a bucket is checked against
 // the bucket's write lock.
-func RegisterTables(r *table.Registry, writeLocks *bucket.Rows) *Rows {
+func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
 	rows := &Rows{writeLocks: writeLocks}
-	rows.garbage = table.Register(r, table.Def[garbageRow]{ID: table.Garbage, Name: "garbage",
+	rows.garbage = replica.Register(r, replica.Def[garbageRow]{ID: replica.Garbage, Name: "garbage",
 		Kind: kindGarbage, Version: 1, Derived: true, PKLen: pkLen, Join: garbageRow.Join,
 		Newest:    func(g garbageRow) hlc.Stamp { return g.At },
 		Tombstone: func(garbageRow) bool { return true },
 		Retain:    rows.garbageKept, OnCollect: rows.free,
-		OnRepair: func(tx *table.Tx, at table.Address, _ *garbageRow) error {
+		OnRepair: func(tx *replica.Tx, at replica.Address, _ *garbageRow) error {
 			return rows.leftOver(tx, []byte(keyOf(at.Sort)))
 		}})
-	rows.contents = table.Register(r, table.Def[contentRow]{ID: table.Content, Name: "content",
+	rows.contents = replica.Register(r, replica.Def[contentRow]{ID: replica.Content, Name: "content",
 		Kind: kindContent, Version: 1, Derived: true, PKLen: pkLen, Join: contentRow.Join,
 		Data: func(c contentRow) bool { return len(c.Data) > 0 }, Verify: verifyContent,
 		PartOf: rows.wholeOf, OnMerge: rows.listedAhead})
-	rows.uploads = table.Register(r, table.Def[uploadRow]{ID: table.Upload, Name: "upload", Kind: kindUpload,
+	rows.uploads = replica.Register(r, replica.Def[uploadRow]{ID: replica.Upload, Name: "upload", Kind: kindUpload,
 		Version: 1,
 		PKLen:   pkLen, Join: uploadRow.Join, Live: uploadRow.open, Foldable: keyLen, Skip: skipParts,
 		Newest: uploadRow.newest, Tombstone: func(u uploadRow) bool { return !u.open() },
 		Retain: rows.uploadKept, OnCollect: rows.attemptGone, Validate: rows.admitUpload,
 		Parts: rows.attemptParts, Usage: usageOfUpload,
-		OnRepair: func(tx *table.Tx, at table.Address, _ *uploadRow) error {
+		OnRepair: func(tx *replica.Tx, at replica.Address, _ *uploadRow) error {
 			return rows.leftOver(tx, []byte(keyOf(at.Sort)))
 		}})
-	rows.objects = table.Register(r, table.Def[objectRow]{ID: table.Object, Name: "object", Kind: kindObject,
+	rows.objects = replica.Register(r, replica.Def[objectRow]{ID: replica.Object, Name: "object", Kind: kindObject,
 		Version: 1,
-		PKLen:   pkLen, Join: objectRow.Join, Head: func(o objectRow) table.Head { return o.Winner.head() },
-		Decided: func(o objectRow) table.Ballot { return o.Decided }, Decide: objectRow.decide,
-		Lasted:  func(o objectRow) table.Position { return o.Lasted },
+		PKLen:   pkLen, Join: objectRow.Join, Head: func(o objectRow) replica.Head { return o.Winner.head() },
+		Decided: func(o objectRow) replica.Ballot { return o.Decided }, Decide: objectRow.decide,
+		Lasted:  func(o objectRow) replica.Position { return o.Lasted },
 		Live:    func(o objectRow) bool { return o.Winner.exists() },
 		Project: objectRow.project, Summary: summary, OnMerge: rows.supersede,
-		Parts: func(reader *table.Reader, at table.Address, o objectRow, f func(table.Row)) (bool, error) {
+		Parts: func(reader *replica.Reader, at replica.Address, o objectRow, f func(replica.Row)) (bool, error) {
 			return rows.contentOf(reader, at.Sort, o.Winner, f)
 		},
 		Usage:  usageOfObject,
 		Newest: objectRow.newest, Oldest: objectRow.oldest,
 		Tombstone: objectRow.spent, OnCollect: rows.yielded,
 		Validate: rows.admitObject,
-		Verify: func(reader *table.Reader, at table.Address, o objectRow) error {
+		Verify: func(reader *replica.Reader, at replica.Address, o objectRow) error {
 			return rows.verifyObject(reader, at.Sort, o)
 		},
-		OnRepair: func(tx *table.Tx, at table.Address, _ *objectRow) error {
+		OnRepair: func(tx *replica.Tx, at replica.Address, _ *objectRow) error {
 			return rows.leftOver(tx, at.Sort)
 		}})
 	rows.registerVersions(r)
@@ -385,7 +385,7 @@ func RegisterTables(r *table.Registry, writeLocks *bucket.Rows) *Rows {
 }
 
 // contentOf calls f for the content rows of a version that are here.
-func (r *Rows) contentOf(reader *table.Reader, key []byte, v version, f func(table.Row)) (whole bool,
+func (r *Rows) contentOf(reader *replica.Reader, key []byte, v version, f func(replica.Row)) (whole bool,
 	err error) {
 	if !v.exists() || v.Size == 0 && !v.Inline {
 		return true, nil
@@ -409,7 +409,7 @@ func (r *Rows) contentOf(reader *table.Reader, key []byte, v version, f func(tab
 }
 
 // wholeOf is the row that needs a content row: that of the object, of a version, or of an attempt at a part.
-func (r *Rows) wholeOf(reader *table.Reader, part table.Address) (id table.ID, sort []byte, needed bool,
+func (r *Rows) wholeOf(reader *replica.Reader, part replica.Address) (id replica.ID, sort []byte, needed bool,
 	err error) {
 	owner, ok := ownerOf(part.Sort)
 	if !ok {
@@ -421,23 +421,23 @@ func (r *Rows) wholeOf(reader *table.Reader, part table.Address) (id table.ID, s
 		return 0, nil, false, err
 	}
 	if o.Winner.exists() && o.Winner.names(owner) {
-		return table.Object, sort, true, nil
+		return replica.Object, sort, true, nil
 	}
 	of, err := r.versionWith(reader, sort, owner)
 	if of != nil || err != nil {
-		return table.Version, of, of != nil, err
+		return replica.Version, of, of != nil, err
 	}
 	for by, attempt := range r.attempts(reader, sort) {
 		if by == owner {
-			return table.Upload, attempt, true, nil
+			return replica.Upload, attempt, true, nil
 		}
 	}
 	return 0, nil, false, nil
 }
 
 // attemptParts are the block lists of an attempt at a part of an upload.
-func (r *Rows) attemptParts(reader *table.Reader, at table.Address, u uploadRow,
-	f func(table.Row)) (whole bool, err error) {
+func (r *Rows) attemptParts(reader *replica.Reader, at replica.Address, u uploadRow,
+	f func(replica.Row)) (whole bool, err error) {
 	if u.Part == nil || len(at.Sort) < partTail {
 		return true, nil
 	}
@@ -446,8 +446,8 @@ func (r *Rows) attemptParts(reader *table.Reader, at table.Address, u uploadRow,
 }
 
 // listParts are the segments of an owner's block list, of so many blocks.
-func (r *Rows) listParts(reader *table.Reader, key []byte, owner block.Owner, blocks int,
-	f func(table.Row)) (whole bool, err error) {
+func (r *Rows) listParts(reader *replica.Reader, key []byte, owner block.Owner, blocks int,
+	f func(replica.Row)) (whole bool, err error) {
 	whole = true
 	for first := 0; first < blocks; first += segmentBlocks {
 		row, ok, err := r.contents.GetRow(reader, contentSort(key, owner, first/segmentBlocks))

@@ -21,6 +21,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Topology is what objects need to know of the cluster.
@@ -139,16 +140,16 @@ func (s *Store) newID() (id [16]byte) {
 
 // commit writes a version of an object, with rows that belong to it, as one row batch: the last step of every
 // write.
-func (s *Store) commit(ctx context.Context, b bucket.BucketID, k Key, v version, with []table.Row,
+func (s *Store) commit(ctx context.Context, b bucket.BucketID, k Key, v version, with []replica.Row,
 	ahead *table.Speculative) (Info, error) {
 	info, err := s.commitWith(ctx, b, k, v, with, ahead,
-		func(version) ([]table.Row, error) { return nil, nil })
+		func(version) ([]replica.Row, error) { return nil, nil })
 	return info, doubted("object "+quote(k), err)
 }
 
 // commitWith is commit with rows that depend on the stamped version.
-func (s *Store) commitWith(ctx context.Context, b bucket.BucketID, k Key, v version, with []table.Row,
-	ahead *table.Speculative, also func(version) ([]table.Row, error)) (info Info, err error) {
+func (s *Store) commitWith(ctx context.Context, b bucket.BucketID, k Key, v version, with []replica.Row,
+	ahead *table.Speculative, also func(version) ([]replica.Row, error)) (info Info, err error) {
 	v.Class = class(v.Headers)
 	if v.Lock, err = s.lockOf(ctx, v.Lock); err != nil {
 		return Info{}, err
@@ -168,9 +169,9 @@ func (s *Store) commitWith(ctx context.Context, b bucket.BucketID, k Key, v vers
 }
 
 // commitAs is commitWith for a versioning of the bucket.
-func (s *Store) commitAs(ctx context.Context, b bucket.BucketID, k Key, v version, with []table.Row,
-	ahead *table.Speculative, also func(version) ([]table.Row, error)) (Info, error) {
-	rows := func(stamped version, state func(Key, version) ([]table.Row, error)) ([]table.Row, error) {
+func (s *Store) commitAs(ctx context.Context, b bucket.BucketID, k Key, v version, with []replica.Row,
+	ahead *table.Speculative, also func(version) ([]replica.Row, error)) (Info, error) {
+	rows := func(stamped version, state func(Key, version) ([]replica.Row, error)) ([]replica.Row, error) {
 		if stamped.EncryptedSums != nil {
 			stamped.Checksums = nil
 		}
@@ -187,7 +188,7 @@ func (s *Store) commitAs(ctx context.Context, b bucket.BucketID, k Key, v versio
 				return Info{}, err
 			}
 		}
-		written, err := s.writeIf(ctx, b, k, c, v, func(v version) ([]table.Row, error) {
+		written, err := s.writeIf(ctx, b, k, c, v, func(v version) ([]replica.Row, error) {
 			stamped, err := rows(v, s.rowsOf)
 			return append(slices.Clone(with), stamped...), err
 		})
@@ -196,20 +197,20 @@ func (s *Store) commitAs(ctx context.Context, b bucket.BucketID, k Key, v versio
 	}
 	stamp, err := s.tables.WriteOne(ctx, table.Write{Subject: "object " + quote(k), PK: pkOf(b),
 		Began: v.Began, Speculative: ahead,
-		Items: []table.Item{{With: with, Voted: func(stamp hlc.Stamp) ([]table.Row, error) {
-			return rows(v.at(table.Head{Stamp: stamp}), func(k Key, v version) ([]table.Row, error) {
+		Items: []table.Item{{With: with, Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
+			return rows(v.at(replica.Head{Stamp: stamp}), func(k Key, v version) ([]replica.Row, error) {
 				return v.tried.rows(s, k, v)
 			})
 		}}}})
-	return v.at(table.Head{Stamp: stamp}).info(k), err
+	return v.at(replica.Head{Stamp: stamp}).info(k), err
 }
 
 // doubted is the error of a commit that some replicas refused because it came too late, or because the
 // bucket's versioning is changing: others may have it.
 func doubted(subject string, err error) error {
-	var r *table.Refusal
+	var r *replica.Refusal
 	_, changing := bucket.PlannedAs(err)
-	if errors.As(err, &r) && (r.Code == table.RefusedLate || changing) {
+	if errors.As(err, &r) && (r.Code == replica.RefusedLate || changing) {
 		return &quorum.Error{Op: "write", Subject: subject, Unknown: true,
 			Causes: []quorum.Cause{{Node: "a replica", Err: r}}}
 	}
@@ -217,7 +218,7 @@ func doubted(subject string, err error) error {
 }
 
 // save writes unvoted rows of a bucket as one batch.
-func (s *Store) save(ctx context.Context, b bucket.BucketID, subject string, rows ...table.Row) error {
+func (s *Store) save(ctx context.Context, b bucket.BucketID, subject string, rows ...replica.Row) error {
 	_, err := s.tables.WriteOne(ctx, table.Write{Subject: subject, PK: pkOf(b),
 		Items: []table.Item{{With: rows}}})
 	return err
@@ -230,6 +231,6 @@ func (s *Store) saveList(ctx context.Context, ref block.Ref, segment int, c cont
 		return err
 	}
 	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "block list of " + quote(Key(ref.Key)),
-		PK: pkOf(ref.Bucket), Began: c.Began, Items: []table.Item{{With: []table.Row{row}}}})
+		PK: pkOf(ref.Bucket), Began: c.Began, Items: []table.Item{{With: []replica.Row{row}}}})
 	return err
 }

@@ -18,6 +18,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -105,7 +106,7 @@ func replacedAtOne(c *testCluster) error {
 	a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
 	c.run(time.Second)
 	newer := hlc.At(a.env.Wall()).Add(time.Hour)
-	last.comes(table.AntiEntropy, last.batch("k", version{ID: VersionID{9}, Stamp: newer, State: complete,
+	last.comes(replica.AntiEntropy, last.batch("k", version{ID: VersionID{9}, Stamp: newer, State: complete,
 		Size: 1, Inline: true}, []byte("y")))
 	c.run(30 * time.Minute)
 	last.crash()
@@ -244,7 +245,7 @@ func replacedAfterRepair(c *testCluster) error {
 	}
 	write(content(1, 50*kib))
 	c.run(10 * time.Second)
-	first.rot(table.Object, []byte("k"))
+	first.rot(replica.Object, []byte("k"))
 	first.tables.StartScrub()
 	c.run(40 * time.Second)
 	var since hlc.Stamp
@@ -354,7 +355,7 @@ func lostUpload(c *testCluster) error {
 		committed = a.now()
 		c.run(10 * time.Second)
 	}
-	b.comes(table.Unsynced, b.batch("k", version{ID: VersionID{7}, Began: began, Stamp: committed,
+	b.comes(replica.Unsynced, b.batch("k", version{ID: VersionID{7}, Began: began, Stamp: committed,
 		State: complete, Size: 5, BlockSize: 5}, nil))
 	return b.reads("k", []byte("old"))
 }
@@ -473,7 +474,7 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 	})
 	v.Stamp = a.now()
 	for _, n := range c.nodes {
-		n.comes(table.AntiEntropy, n.batch("k", v, nil))
+		n.comes(replica.AntiEntropy, n.batch("k", v, nil))
 	}
 	a.must(func(ctx context.Context, s *Store) error {
 		_, err := put(ctx, s, "k", []byte("new"))

@@ -12,11 +12,11 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/store/block"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // batch is a version of an object as it travels, with its payload.
-func (n *testNode) batch(k Key, v version, data []byte) (rows []table.Row) {
+func (n *testNode) batch(k Key, v version, data []byte) (rows []replica.Row) {
 	n.c.t.Helper()
 	payload, err := n.store.rows.contents.Row(contentSort([]byte(k), block.Owner(v.ID), 0),
 		contentRow{Data: data})

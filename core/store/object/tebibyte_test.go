@@ -11,6 +11,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // hugePartBlocks is the number of blocks of a part: 10,000 such parts are a tebibyte.
@@ -100,7 +101,7 @@ func (o *hugeObject) putParts(ctx context.Context, s *Store) error {
 			return err
 		}
 		p := partRow{Size: hugePartSize, ETag: newETag("0123"), BlockSize: block.SizeMax}
-		info, err := s.savePart(ctx, ref, up, p, []table.Row{row}, table.Write{})
+		info, err := s.savePart(ctx, ref, up, p, []replica.Row{row}, table.Write{})
 		o.refs[i] = PartRef{Number: info.Number, ETag: info.ETag}
 		return err
 	})
@@ -128,7 +129,7 @@ func (o *hugeObject) readInto(part int) func(context.Context, *Store) error {
 func (n *testNode) wantsLists(want int) {
 	n.c.t.Helper()
 	n.must(func(_ context.Context, s *Store) error {
-		return n.tables.Local(pkOf(testBucket), func(r *table.Reader) error {
+		return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
 			if got := len(s.rows.contents.Sorts(r, nil, nil)); got != want {
 				return fmt.Errorf("%s has %d block lists, want %d", n.name, got, want)
 			}

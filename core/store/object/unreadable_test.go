@@ -13,13 +13,13 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/block"
-	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/sched"
 )
 
 // rot turns over a bit of a row of the node's store.
-func (n *testNode) rot(id table.ID, sort []byte) {
+func (n *testNode) rot(id replica.ID, sort []byte) {
 	n.c.t.Helper()
 	p := layout.PrefixOf(pkOf(testBucket))
 	key := slices.Concat([]byte{rowkey.First, byte(p >> 8), byte(p), byte(id)}, pkOf(testBucket), sort)
@@ -83,7 +83,7 @@ func TestStoryRottenRowLeavesNothing(t *testing.T) {
 		})
 		c.run(20 * time.Second)
 		late.must(func(context.Context, *Store) error {
-			return late.tables.Local(pkOf(testBucket), func(r *table.Reader) error {
+			return late.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
 				start, end := partsRange("aborted", aborted, 0, PartMax)
 				attempt = late.store.rows.uploads.Sorts(r, start, end)[0]
 				return nil
@@ -97,11 +97,11 @@ func TestStoryRottenRowLeavesNothing(t *testing.T) {
 			return errors.Join(first, second, third, s.Abort(ctx, testBucket, "aborted", aborted))
 		})
 		for _, k := range []string{"inline", "long", "parts"} {
-			late.rot(table.Object, []byte(k))
+			late.rot(replica.Object, []byte(k))
 		}
-		late.rot(table.Upload, uploadSort("aborted", aborted))
-		late.rot(table.Upload, attempt)
-		late.rot(table.Garbage, garbageSort([]byte("one"), one))
+		late.rot(replica.Upload, uploadSort("aborted", aborted))
+		late.rot(replica.Upload, attempt)
+		late.rot(replica.Garbage, garbageSort([]byte("one"), one))
 		late.mend()
 		c.heal()
 		late.mend()
@@ -143,9 +143,9 @@ func TestStoryRottenPayloadOfOne(t *testing.T) {
 		if err == nil || lonely == before {
 			t.Fatalf("the write went elsewhere: %v", err)
 		}
-		late.rot(table.Content, contentSort([]byte("k"), block.Owner(lonely), 0))
+		late.rot(replica.Content, contentSort([]byte("k"), block.Owner(lonely), 0))
 		if both {
-			late.rot(table.Object, []byte("k"))
+			late.rot(replica.Object, []byte("k"))
 		}
 		late.tables.StartScrub()
 		c.run(time.Second)
@@ -178,7 +178,7 @@ func TestStoryRowSpreadsWithItsPayload(t *testing.T) {
 			return err
 		})
 		c.run(time.Second)
-		lonely.rot(table.Content, contentSort([]byte("k"), block.Owner(id), 0))
+		lonely.rot(replica.Content, contentSort([]byte("k"), block.Owner(id), 0))
 		for _, n := range c.nodes {
 			n.tables.Start()
 		}
@@ -213,7 +213,7 @@ func TestStoryRottenRowBesideAnUpload(t *testing.T) {
 		uploaded = err == nil
 	})
 	c.run(10 * time.Second)
-	b.rot(table.Object, []byte("k"))
+	b.rot(replica.Object, []byte("k"))
 	b.tables.StartScrub()
 	c.run(30 * time.Second)
 	a.env.Go("go on", func() { told.Set(struct{}{}, nil) })

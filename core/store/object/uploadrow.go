@@ -9,7 +9,7 @@ import (
 
 	"granary/core/lib/hlc"
 	"granary/core/store/block"
-	"granary/core/store/table"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 )
 
@@ -63,15 +63,15 @@ type partRow struct {
 // usageOfUpload is the usage of an encoded row of an upload or of an attempt: open uploads, and the size of
 // their attempts. Those of an ended upload stay until they are collected. So the row of the upload takes
 // their size and their charge off again.
-func usageOfUpload(sort, row []byte) table.Usage {
+func usageOfUpload(sort, row []byte) merkle.Usage {
 	if uploadState(replica.PickUint(row, 5)) != uploadOpen {
-		return table.Usage{Bytes: -int64(replica.PickUint(row, 11)),
+		return merkle.Usage{Bytes: -int64(replica.PickUint(row, 11)),
 			Metadata: -int64(replica.PickUint(row, 13))}
 	}
 	if replica.PickUint(row, 8, 1) > 0 { // the stamp of an attempt
-		return table.Usage{Bytes: int64(replica.PickUint(row, 8, 2)), Metadata: PartCharge(keyOf(sort))}
+		return merkle.Usage{Bytes: int64(replica.PickUint(row, 8, 2)), Metadata: PartCharge(keyOf(sort))}
 	}
-	return table.Usage{Count: 1, Metadata: replica.RowCharge(len(sort), len(row))}
+	return merkle.Usage{Count: 1, Metadata: replica.RowCharge(len(sort), len(row))}
 }
 
 // newest is the newest stamp in the row.
@@ -85,7 +85,7 @@ func (u uploadRow) newest() hlc.Stamp {
 
 // uploadKept keeps the attempts of an upload until its end is as old as the purge mark. The upload's row goes
 // after them.
-func (r *Rows) uploadKept(reader *table.Reader, at table.Address, u uploadRow) (kept bool, err error) {
+func (r *Rows) uploadKept(reader *replica.Reader, at replica.Address, u uploadRow) (kept bool, err error) {
 	if u.Part == nil {
 		k, id, _ := splitUpload(at.Sort)
 		start, end := partsRange(k, id, 0, PartMax)
@@ -160,7 +160,7 @@ const (
 const attemptsMax = 10
 
 // admitUpload checks a coordinator's write against what became of the upload at this replica.
-func (r *Rows) admitUpload(tx *table.Tx, at table.Address, old *uploadRow, in uploadRow) error {
+func (r *Rows) admitUpload(tx *replica.Tx, at replica.Address, old *uploadRow, in uploadRow) error {
 	if err := r.writeLocks.Admit(&tx.Reader, bucketOf(at.PK)); err != nil {
 		return err
 	}
@@ -168,22 +168,22 @@ func (r *Rows) admitUpload(tx *table.Tx, at table.Address, old *uploadRow, in up
 		return r.admitPart(tx, at, old)
 	}
 	if _, _, ok := splitUpload(at.Sort); !ok {
-		return fmt.Errorf("upload sort key %x: %w", at.Sort, table.ErrMalformedRow)
+		return fmt.Errorf("upload sort key %x: %w", at.Sort, replica.ErrMalformedRow)
 	}
 	if old == nil { // it ended, unless this replica missed that it was created
 		forgot, err := tx.Forgot(in.Created)
 		if forgot {
-			return &table.Refusal{Code: refusedEnded, Msg: "the upload has ended"}
+			return &replica.Refusal{Code: refusedEnded, Msg: "the upload has ended"}
 		}
 		return err
 	}
 	switch {
 	case old.State == uploadAborted && in.State == uploadCompleted:
-		return &table.Refusal{Code: refusedAborted, Msg: "the upload was aborted"}
+		return &replica.Refusal{Code: refusedAborted, Msg: "the upload was aborted"}
 	case old.State != uploadCompleted || old.Done == nil || in.State == uploadOpen:
 		return nil
 	case in.State == uploadAborted || in.Done == nil || in.Done.ID != old.Done.ID:
-		return &table.Refusal{Code: refusedCompleted, Msg: "the upload was completed"}
+		return &replica.Refusal{Code: refusedCompleted, Msg: "the upload was completed"}
 	case in.Try != old.Try && in.Done.Stamp > old.Done.Stamp:
 		return r.admitAgain(tx, at, *old.Done)
 	}
@@ -191,7 +191,7 @@ func (r *Rows) admitUpload(tx *table.Tx, at table.Address, old *uploadRow, in up
 }
 
 // admitPart checks an attempt at a part against the row of its upload, which came in the same batch.
-func (r *Rows) admitPart(tx *table.Tx, at table.Address, old *uploadRow) error {
+func (r *Rows) admitPart(tx *replica.Tx, at replica.Address, old *uploadRow) error {
 	if old != nil {
 		return nil
 	}
@@ -201,18 +201,18 @@ func (r *Rows) admitPart(tx *table.Tx, at table.Address, old *uploadRow) error {
 	}
 	switch {
 	case ok && up.State == uploadAborted:
-		return &table.Refusal{Code: refusedAborted, Msg: "the upload was aborted"}
+		return &replica.Refusal{Code: refusedAborted, Msg: "the upload was aborted"}
 	case ok && up.State >= uploadCompleted:
-		return &table.Refusal{Code: refusedCompleted, Msg: "the upload was completed"}
+		return &replica.Refusal{Code: refusedCompleted, Msg: "the upload was completed"}
 	}
 	attempts := 0
 	number := at.Sort[:max(0, len(at.Sort)-len(block.Owner{}))]
-	err = r.uploads.ScanRows(&tx.Reader, number, after(number), func(table.Row) bool {
+	err = r.uploads.ScanRows(&tx.Reader, number, after(number), func(replica.Row) bool {
 		attempts++
 		return attempts < attemptsMax
 	})
 	if attempts >= attemptsMax {
-		return &table.Refusal{Code: refusedAttempts,
+		return &replica.Refusal{Code: refusedAttempts,
 			Msg: fmt.Sprintf("the part was uploaded %d times already: abort the upload", attempts)}
 	}
 	return err
@@ -220,10 +220,10 @@ func (r *Rows) admitPart(tx *table.Tx, at table.Address, old *uploadRow) error {
 
 // admitAgain refuses a later stamp for an upload that another call of Complete has completed, once something
 // newer has replaced the object: that must not come back.
-func (r *Rows) admitAgain(tx *table.Tx, at table.Address, done version) error {
+func (r *Rows) admitAgain(tx *replica.Tx, at replica.Address, done version) error {
 	k, _, ok := splitUpload(at.Sort)
 	if !ok {
-		return fmt.Errorf("upload sort key %x: %w", at.Sort, table.ErrMalformedRow)
+		return fmt.Errorf("upload sort key %x: %w", at.Sort, replica.ErrMalformedRow)
 	}
 	now, ok, err := r.objects.Get(&tx.Reader, []byte(k))
 	head := now.Winner.head()
@@ -234,7 +234,7 @@ func (r *Rows) admitAgain(tx *table.Tx, at table.Address, done version) error {
 		ok && head.Stamp == done.Stamp {
 		return err
 	}
-	return &table.Refusal{Code: refusedOverwritten, Msg: "the upload was completed, and its object replaced"}
+	return &replica.Refusal{Code: refusedOverwritten, Msg: "the upload was completed, and its object replaced"}
 }
 
 // after returns the first sort key after every one that begins with p; p is not all 0xff.
@@ -340,7 +340,7 @@ func attemptOf(sort []byte) (number int, owner block.Owner) {
 
 // goneHead is the winner of a key of which there is no row: a deletion that was collected, as new as the GC
 // watermark at most. Versions up to that were replaced by it.
-func goneHead(reader *table.Reader) (h table.Head, err error) {
+func goneHead(reader *replica.Reader) (h replica.Head, err error) {
 	gc, err := reader.GCState()
 	if h.Stamp = gc.Watermark; h.Stamp > 0 {
 		h.ID = newestID

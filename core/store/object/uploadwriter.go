@@ -15,6 +15,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // inFlightMax is how many blocks one request may have on their way at once.
@@ -233,7 +234,7 @@ func (g *uploadWriter) list(h block.Hash) error {
 // given rows. Its second argument is nil if all blocks are durable; else the commit is speculative. If that
 // times out, finish commits again once the blocks are durable. It does not where a monotonic read may have
 // seen the first commit. size is the announced length of the body, -1 if there is none.
-func (g *uploadWriter) finish(ctx context.Context, size int64, write func([]table.Row,
+func (g *uploadWriter) finish(ctx context.Context, size int64, write func([]replica.Row,
 	*table.Speculative) error) error {
 	if err := announced(size, g.size); err != nil {
 		return err
@@ -275,13 +276,13 @@ func (g *uploadWriter) finish(ctx context.Context, size int64, write func([]tabl
 }
 
 // last returns the last segment of the block list, if it is not full.
-func (g *uploadWriter) last() ([]table.Row, error) {
+func (g *uploadWriter) last() ([]replica.Row, error) {
 	if len(g.hashes) == 0 {
 		return nil, nil
 	}
 	sort := contentSort([]byte(g.ref.Key), g.ref.Owner, (g.blocks-1)/segmentBlocks)
 	row, err := g.s.rows.contents.Row(sort, contentRow{Hashes: g.hashes})
-	return []table.Row{row}, err
+	return []replica.Row{row}, err
 }
 
 // announced checks the length of a body.

@@ -8,6 +8,7 @@ import (
 	"granary/core/layout"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 )
 
@@ -49,8 +50,8 @@ func (u Usage) Add(o Usage) Usage {
 //
 // Errors: *quorum.Error. Cost: 1 round, however many objects there are.
 func (s *Store) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) {
-	all, err := s.tables.Usage(ctx, pkOf(b), "usage of bucket "+b.String(), table.Span{Table: table.Object},
-		table.Span{Table: table.Version}, table.Span{Table: table.Upload})
+	all, err := s.tables.Usage(ctx, pkOf(b), "usage of bucket "+b.String(), table.Span{Table: replica.Object},
+		table.Span{Table: replica.Version}, table.Span{Table: replica.Upload})
 	if err != nil {
 		return Usage{}, err
 	}
@@ -67,11 +68,11 @@ func (s *Store) UsageHere(b bucket.BucketID) (u Usage, ok bool, err error) {
 	if err != nil || !slices.Contains(view.ReadSet().Nodes, s.env.Self()) {
 		return u, false, err
 	}
-	err = s.tables.Local(pk, func(r *table.Reader) error {
+	err = s.tables.Local(pk, func(r *replica.Reader) error {
 		if ok = migration.AdmitRead(s.env, r.Records(), view.Plan()) == nil; ok {
-			objects := s.tables.LocalUsage(r, table.Object, nil, nil)
-			versions := s.tables.LocalUsage(r, table.Version, nil, nil)
-			u = usageOf(objects, versions, s.tables.LocalUsage(r, table.Upload, nil, nil))
+			objects := s.tables.LocalUsage(r, replica.Object, nil, nil)
+			versions := s.tables.LocalUsage(r, replica.Version, nil, nil)
+			u = usageOf(objects, versions, s.tables.LocalUsage(r, replica.Upload, nil, nil))
 		}
 		return nil
 	})
@@ -79,7 +80,7 @@ func (s *Store) UsageHere(b bucket.BucketID) (u Usage, ok bool, err error) {
 }
 
 // usageOf adds up what tables count.
-func usageOf(objects, versions, uploads table.Usage) Usage {
+func usageOf(objects, versions, uploads merkle.Usage) Usage {
 	return Usage{objects.Count, versions.Count, objects.Bytes + versions.Bytes, uploads.Count,
 		max(uploads.Bytes, 0), objects.Metadata + versions.Metadata + max(uploads.Metadata, 0)}
 }

@@ -12,7 +12,6 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -55,19 +54,20 @@ func planned(ctx context.Context, write func(bucket.Versioning) error) error {
 	}
 }
 
-// versionOrder orders the versions of a key, and is their name: the root of the state, then its own stamp
-// and id if it was written under a condition, as table.Head does. Of ids it has the first half.
+// versionOrder is the sort position of a version among those of its key, and the source of its version ID. It
+// orders like replica.Head: by the root ballot, then by the ballot of the conditional write, if any. Each
+// ballot contributes its timestamp and the first half of its ID.
 type versionOrder [2 * plainLen]byte
 
 // plainLen is the length of what is not zero in the order of a plain write.
 const plainLen = 16
 
 func (v version) order() (p versionOrder) {
-	root, own := table.Ballot{Stamp: v.Stamp, ID: v.ID}, table.Ballot{}
-	if v.Chain != (table.Chain{}) {
+	root, own := replica.Ballot{Stamp: v.Stamp, ID: v.ID}, replica.Ballot{}
+	if v.Chain != (replica.Chain{}) {
 		root, own = v.Chain.Root, root
 	}
-	for i, b := range []table.Ballot{root, own} {
+	for i, b := range []replica.Ballot{root, own} {
 		binary.BigEndian.PutUint64(p[plainLen*i:], uint64(b.Stamp))
 		copy(p[plainLen*i+8:plainLen*(i+1)], b.ID[:])
 	}
@@ -84,7 +84,7 @@ func (v version) name() string {
 	}
 	p := v.order()
 	text := p[:]
-	if v.Chain == (table.Chain{}) {
+	if v.Chain == (replica.Chain{}) {
 		text = p[:plainLen]
 	}
 	return base64.RawURLEncoding.EncodeToString(text)
@@ -136,7 +136,7 @@ func (v version) sort(k Key) []byte {
 }
 
 // rowsOf makes the rows of a new state of a key: that of the version if it is kept, and last that of the key.
-func (s *Store) rowsOf(k Key, v version) (rows []table.Row, err error) {
+func (s *Store) rowsOf(k Key, v version) (rows []replica.Row, err error) {
 	object := objectRow{Winner: v}
 	if v.Kept != bucket.Unversioned {
 		row, err := s.rows.versions.Row(v.sort(k), object)
@@ -156,7 +156,7 @@ type restamped struct{ stamps []hlc.Stamp }
 
 // rows makes the rows of a version that has just been stamped. Where earlier attempts may have left it, they
 // say that it has moved.
-func (r *restamped) rows(s *Store, k Key, v version) (rows []table.Row, err error) {
+func (r *restamped) rows(s *Store, k Key, v version) (rows []replica.Row, err error) {
 	if v.Kept == bucket.Versioned {
 		earlier := r.stamps
 		r.stamps = append(r.stamps, v.Stamp)
@@ -175,22 +175,22 @@ func (r *restamped) rows(s *Store, k Key, v version) (rows []table.Row, err erro
 
 // registerVersions adds the table of versions. It has the same rows as that of objects, without votes: a
 // version is written once, and changed only under conditions.
-func (r *Rows) registerVersions(to *table.Registry) {
-	r.versions = table.Register(to, table.Def[objectRow]{ID: table.Version, Name: "version",
+func (r *Rows) registerVersions(to *replica.Registry) {
+	r.versions = replica.Register(to, replica.Def[objectRow]{ID: replica.Version, Name: "version",
 		Kind: kindVersion, Version: 1, PKLen: pkLen, Join: objectRow.joinVersion,
-		Last:    func(o objectRow) table.Head { return o.Winner.head() },
-		Decided: func(o objectRow) table.Ballot { return o.Decided }, Decide: objectRow.decide,
+		Last:    func(o objectRow) replica.Head { return o.Winner.head() },
+		Decided: func(o objectRow) replica.Ballot { return o.Decided }, Decide: objectRow.decide,
 		Live: func(o objectRow) bool { return o.Winner.kept() }, Foldable: keyLen,
 		Project: objectRow.project, Summary: versionSummary, Usage: usageOfVersion,
 		Newest: objectRow.newest, Oldest: objectRow.oldest, Tombstone: objectRow.spent,
 		Validate: r.admitVersion, OnMerge: r.supersedeVersion, OnCollect: r.versionYielded,
-		Parts: func(reader *table.Reader, at table.Address, o objectRow, f func(table.Row)) (bool, error) {
+		Parts: func(reader *replica.Reader, at replica.Address, o objectRow, f func(replica.Row)) (bool, error) {
 			return r.contentOf(reader, []byte(keyOf(at.Sort)), o.Winner, f)
 		},
-		Verify: func(reader *table.Reader, at table.Address, o objectRow) error {
+		Verify: func(reader *replica.Reader, at replica.Address, o objectRow) error {
 			return r.verifyObject(reader, []byte(keyOf(at.Sort)), o)
 		},
-		OnRepair: func(tx *table.Tx, at table.Address, is *objectRow) error {
+		OnRepair: func(tx *replica.Tx, at replica.Address, is *objectRow) error {
 			r.versions.SetFlag(tx, at.Sort, is != nil && is.Winner.Pending)
 			return r.leftOver(tx, []byte(keyOf(at.Sort)))
 		}})
@@ -203,8 +203,8 @@ func versionSummary(dst, row []byte) (projected []byte, live bool, err error) {
 }
 
 // admitObject refuses a coordinator's write that was planned with another versioning than the bucket's.
-func (r *Rows) admitObject(tx *table.Tx, at table.Address, _ *objectRow, in objectRow) error {
-	if v := in.Winner; tx.Origin() != table.Coordinator || v.Amended != (table.Head{}) {
+func (r *Rows) admitObject(tx *replica.Tx, at replica.Address, _ *objectRow, in objectRow) error {
+	if v := in.Winner; tx.Origin() != replica.Coordinator || v.Amended != (replica.Head{}) {
 		return r.writeLocks.Admit(&tx.Reader, bucketOf(at.PK))
 	}
 	return r.writeLocks.AdmitObject(&tx.Reader, bucketOf(at.PK), in.Winner.Kept)
@@ -214,10 +214,10 @@ func (r *Rows) admitObject(tx *table.Tx, at table.Address, _ *objectRow, in obje
 const refusedChange = "version-change"
 
 // admitVersion refuses a coordinator's write of a version.
-func (r *Rows) admitVersion(tx *table.Tx, at table.Address, old *objectRow, in objectRow) error {
+func (r *Rows) admitVersion(tx *replica.Tx, at replica.Address, old *objectRow, in objectRow) error {
 	if old != nil && old.Winner.head().Compare(in.Winner.head()) < 0 {
 		if err := r.mayReplace(Key(keyOf(at.Sort)), old.Winner, in.Winner); err != nil {
-			return &table.Refusal{Code: refusedChange, Msg: err.Error()}
+			return &replica.Refusal{Code: refusedChange, Msg: err.Error()}
 		}
 	}
 	if in.spent() && in.Applied != 0 { // the end of a deletion, which may outlive its bucket
@@ -237,13 +237,13 @@ func (v version) nullVersion() version {
 }
 
 // leave follows the replacement of a state of a key by another one. What is kept stays as a version.
-func (r *Rows) leave(tx *table.Tx, key []byte, loser, winner version) error {
+func (r *Rows) leave(tx *replica.Tx, key []byte, loser, winner version) error {
 	if loser.ID == winner.ID || loser.State == 0 {
 		return nil
 	}
 	if loser.Kept == bucket.Unversioned {
 		// A copied replica knows the null version as such, or that it is gone.
-		if winner.Kept == bucket.Unversioned || tx.Origin() == table.Bootstrap {
+		if winner.Kept == bucket.Unversioned || tx.Origin() == replica.Bootstrap {
 			return r.discard(tx, key, loser, winner.head().Stamp, false)
 		}
 		null := loser.nullVersion()
@@ -259,7 +259,7 @@ func (r *Rows) leave(tx *table.Tx, key []byte, loser, winner version) error {
 
 // supersedeVersion follows every merge of a version. A version that was deleted leaves its content, and so
 // does a null version that another one replaced.
-func (r *Rows) supersedeVersion(tx *table.Tx, at table.Address, old *objectRow, in, joined objectRow) error {
+func (r *Rows) supersedeVersion(tx *replica.Tx, at replica.Address, old *objectRow, in, joined objectRow) error {
 	losers := []version{in.Winner}
 	if old != nil {
 		losers = append(losers, old.Winner)
@@ -284,7 +284,7 @@ func (r *Rows) supersedeVersion(tx *table.Tx, at table.Address, old *objectRow, 
 	if old != nil && old.Winner.Pending || joined.Winner.Pending {
 		r.versions.SetFlag(tx, at.Sort, joined.Winner.Pending)
 	}
-	if tx.Origin() != table.Coordinator || in.Winner.Amended != (table.Head{}) {
+	if tx.Origin() != replica.Coordinator || in.Winner.Amended != (replica.Head{}) {
 		r.flagObject(tx, []byte(keyOf(at.Sort)))
 	}
 	if in.Applied != 0 && old != nil && old.Winner.head().Compare(in.Winner.head()) >= 0 {
@@ -294,7 +294,7 @@ func (r *Rows) supersedeVersion(tx *table.Tx, at table.Address, old *objectRow, 
 }
 
 // versionYielded follows the removal of a version's row that is gone at other replicas.
-func (r *Rows) versionYielded(tx *table.Tx, at table.Address, old objectRow) error {
+func (r *Rows) versionYielded(tx *replica.Tx, at replica.Address, old objectRow) error {
 	if !old.Winner.exists() {
 		return nil
 	}
@@ -302,7 +302,7 @@ func (r *Rows) versionYielded(tx *table.Tx, at table.Address, old objectRow) err
 }
 
 // forget discards a version that is no longer kept, unless it is still the present state of the key here.
-func (r *Rows) forget(tx *table.Tx, key []byte, v version, at hlc.Stamp, loose bool) error {
+func (r *Rows) forget(tx *replica.Tx, key []byte, v version, at hlc.Stamp, loose bool) error {
 	object, _, err := r.objects.Get(&tx.Reader, key)
 	if err != nil || object.Winner.ID == v.ID && object.Winner.exists() {
 		return err
@@ -312,9 +312,9 @@ func (r *Rows) forget(tx *table.Tx, key []byte, v version, at hlc.Stamp, loose b
 
 // versionWith returns the sort key of a version that is there and names an owner; nil: there is none. Cost:
 // all versions of the key.
-func (r *Rows) versionWith(reader *table.Reader, key []byte, owner block.Owner) (sort []byte, err error) {
+func (r *Rows) versionWith(reader *replica.Reader, key []byte, owner block.Owner) (sort []byte, err error) {
 	prefix := escapeKey(Key(key))
-	failed := r.versions.ScanRows(reader, prefix, after(prefix), func(row table.Row) bool {
+	failed := r.versions.ScanRows(reader, prefix, after(prefix), func(row replica.Row) bool {
 		var o objectRow
 		if !bytes.Contains(row.Value, owner[:]) {
 			return true

@@ -16,6 +16,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // setVersioning changes the versioning of the test bucket at all nodes. Later requests do not know it.
@@ -34,8 +35,8 @@ func (c *testCluster) setBucket(as bucket.Versioning, consumers bucket.Consumer)
 	}
 	for _, n := range c.nodes {
 		n.must(func(ctx context.Context, _ *Store) error {
-			return n.tables.Apply(ctx, table.GlobalPK(),
-				[]table.Row{{Table: table.WriteLock, Sort: testBucket[:], Value: value}})
+			return n.tables.Apply(ctx, replica.GlobalPK(),
+				[]replica.Row{{Table: replica.WriteLock, Sort: testBucket[:], Value: value}})
 		})
 	}
 }
@@ -518,7 +519,7 @@ func TestOrderOfVersions(t *testing.T) {
 		draw := func(name string) version {
 			v := version{ID: genID(t), Stamp: hlc.Stamp(rapid.IntRange(1, 3).Draw(t, name)),
 				Kept: bucket.Versioned}
-			h := table.Head{Stamp: v.Stamp, ID: v.ID}
+			h := replica.Head{Stamp: v.Stamp, ID: v.ID}
 			for range rapid.IntRange(0, 2).Draw(t, "conditional writes") {
 				h = h.Next(hlc.Stamp(rapid.IntRange(1, 3).Draw(t, name)), genID(t))
 			}
@@ -536,7 +537,7 @@ func TestOrderOfVersions(t *testing.T) {
 }
 
 // named is the version that a write with a head makes.
-func (v version) named(h table.Head) version {
+func (v version) named(h replica.Head) version {
 	v.ID = h.ID
 	return v.at(h)
 }

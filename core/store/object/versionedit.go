@@ -12,6 +12,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // versionEdit is a change or a deletion of one version. decideEdit changes the version's row and marks it as
@@ -72,7 +73,7 @@ func (s *Store) decideEdit(ctx context.Context, e *versionEdit, change func(*ver
 	if err != nil && (e.result.Pending || e.onlyCurrent && e.result.State == removed) {
 		return cmp.Or(s.reconcileForRead(ctx, e.bucket, e.key, e.result.version), err)
 	}
-	if r := (*table.Refusal)(nil); errors.As(err, &r) && r.Code == refusedChange {
+	if r := (*replica.Refusal)(nil); errors.As(err, &r) && r.Code == refusedChange {
 		err = fmt.Errorf("%w, say replicas: %s", ErrLocked, r.Msg)
 	}
 	return err
@@ -88,7 +89,7 @@ func (s *Store) prepareObject(ctx context.Context, e *versionEdit, found snapsho
 		return err
 	case e.onlyCurrent && (!now.exists() || now.rowName() != e.name):
 		return errPassed
-	case found.Kept != bucket.Versioned || found.Amended != (table.Head{}) ||
+	case found.Kept != bucket.Versioned || found.Amended != (replica.Head{}) ||
 		now.head().Compare(found.head()) >= 0:
 		return nil
 	}
@@ -97,7 +98,7 @@ func (s *Store) prepareObject(ctx context.Context, e *versionEdit, found snapsho
 		return err
 	}
 	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + quote(e.key), PK: pkOf(e.bucket),
-		Origin: table.WriteBack, Items: []table.Item{{With: slices.Concat(found.content, rows)}}})
+		Origin: replica.WriteBack, Items: []table.Item{{With: slices.Concat(found.content, rows)}}})
 	return err
 }
 
@@ -161,9 +162,9 @@ func (s *Store) clearPending(ctx context.Context, b bucket.BucketID, edits []*ve
 		v := e.result.version
 		v.Pending = false
 		w.Items = append(w.Items, table.Item{With: e.result.content, Unvoted: true,
-			Voted: func(stamp hlc.Stamp) ([]table.Row, error) {
+			Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
 				row, err := s.rows.versions.Row(v.sort(e.key), objectRow{Winner: v, Applied: stamp})
-				return []table.Row{row}, err
+				return []replica.Row{row}, err
 			}})
 	}
 	for _, result := range s.tables.Write(ctx, w) {

@@ -9,7 +9,6 @@ import (
 	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/store/bucket"
-	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -27,15 +26,15 @@ const (
 // flagObject flags an object row while it disagrees with this replica's versions of the key. That finds the
 // rows of unacknowledged writes that arrive after a change was finished. An unreadable row must not fail the
 // merge of another one, so it only sets the flag.
-func (r *Rows) flagObject(tx *table.Tx, key []byte) {
-	if tx.Origin() != table.Bootstrap { // where the versions of a key arrive long after its object row
+func (r *Rows) flagObject(tx *replica.Tx, key []byte) {
+	if tx.Origin() != replica.Bootstrap { // where the versions of a key arrive long after its object row
 		differs, err := r.objectDisagrees(&tx.Reader, Key(key))
 		r.objects.SetFlag(tx, key, differs || err != nil)
 	}
 }
 
 // objectDisagrees reports whether the local object row of a key is outdated, or hides a newer version.
-func (r *Rows) objectDisagrees(reader *table.Reader, k Key) (bool, error) {
+func (r *Rows) objectDisagrees(reader *replica.Reader, k Key) (bool, error) {
 	object, _, err := r.objects.Get(reader, []byte(k))
 	now := object.Winner
 	if err == nil && now.kept() {
@@ -49,7 +48,7 @@ func (r *Rows) objectDisagrees(reader *table.Reader, k Key) (bool, error) {
 	}
 	hides, prefix := false, escapeKey(k)
 	var row objectRow
-	failed := r.versions.ScanRows(reader, prefix, after(prefix), func(raw table.Row) bool {
+	failed := r.versions.ScanRows(reader, prefix, after(prefix), func(raw replica.Row) bool {
 		if s := state(replica.PickUint(raw.Value, 1, 3)); s != complete && s != marker {
 			return true
 		}
@@ -79,8 +78,8 @@ func (j *versionJob) pass(ctx context.Context) error {
 	seen := map[string]bool{}
 	var due []func(context.Context) error
 	for _, kind := range []struct {
-		table  *table.Table[objectRow]
-		repair func(context.Context, table.Address) error
+		table  *replica.Table[objectRow]
+		repair func(context.Context, replica.Address) error
 	}{{j.s.rows.versions, j.s.repairVersion}, {j.s.rows.objects, j.s.repairObject}} {
 		flagged, err := kind.table.Flagged(j.s.tables.Store)
 		if err != nil {
@@ -99,7 +98,7 @@ func (j *versionJob) pass(ctx context.Context) error {
 	j.job.Begin(int64(len(due)))
 	return rt.Each(ctx, j.s.env, "finish change of version", versionJobTasks, len(due),
 		func(ctx context.Context, i int) error {
-			ctx, cancel := j.s.env.WithTimeout(ctx, table.WriteTimeout)
+			ctx, cancel := j.s.env.WithTimeout(ctx, replica.WriteTimeout)
 			defer cancel()
 			err := due[i](ctx)
 			if err == nil {
@@ -110,9 +109,9 @@ func (j *versionJob) pass(ctx context.Context) error {
 }
 
 // repairVersion finishes the pending change of a version.
-func (s *Store) repairVersion(ctx context.Context, at table.Address) error {
+func (s *Store) repairVersion(ctx context.Context, at replica.Address) error {
 	var local objectRow
-	err := s.tables.Change(ctx, func(rows func([]byte) *table.Tx) (err error) {
+	err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 		tx := rows(at.PK)
 		if local, _, err = s.rows.versions.Get(&tx.Reader, at.Sort); err == nil {
 			s.rows.versions.SetFlag(tx, at.Sort, local.Winner.Pending)
@@ -137,10 +136,10 @@ func (s *Store) repairVersion(ctx context.Context, at table.Address) error {
 
 // repairObject makes an object row a copy of the newest version of its key. The flag stays until this
 // replica's rows agree.
-func (s *Store) repairObject(ctx context.Context, at table.Address) error {
+func (s *Store) repairObject(ctx context.Context, at replica.Address) error {
 	b, k := bucketOf(at.PK), Key(at.Sort)
 	differs := false
-	err := s.tables.Change(ctx, func(rows func([]byte) *table.Tx) (err error) {
+	err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 		tx := rows(at.PK)
 		if differs, err = s.rows.objectDisagrees(&tx.Reader, k); err == nil {
 			s.rows.objects.SetFlag(tx, at.Sort, differs)
@@ -173,8 +172,8 @@ func (s *Store) repairObject(ctx context.Context, at table.Address) error {
 // completeWrite stores at this replica the object row that was written together with a version. It must have
 // the original head: later conditional writes are ordered behind it. Other replicas might refuse a row of
 // that age, so each one does this for itself, or receives the row by anti-entropy.
-func (s *Store) completeWrite(ctx context.Context, at table.Address, v version) error {
-	return s.tables.Change(ctx, func(rows func([]byte) *table.Tx) error {
+func (s *Store) completeWrite(ctx context.Context, at replica.Address, v version) error {
+	return s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(at.PK)
 		local, _, err := s.rows.versions.Get(&tx.Reader, v.sort(Key(at.Sort)))
 		if err != nil || local.Winner.head() != v.head() { // without the version, its content is not here

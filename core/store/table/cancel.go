@@ -5,11 +5,12 @@ import (
 	"errors"
 
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 )
 
 // Apply is replica.Store.Apply for coordinators: it returns when ctx ends, even if this node's disk is still
 // committing the rows. They may be stored after an error.
-func (t *Tables) Apply(ctx context.Context, pk []byte, rows []Row) error {
+func (t *Tables) Apply(ctx context.Context, pk []byte, rows []replica.Row) error {
 	_, err := rt.Await(ctx, t.group, "apply rows", func() (struct{}, error) {
 		return struct{}{}, t.Store.Apply(ctx, pk, rows)
 	})
@@ -35,7 +36,7 @@ func (c Conditional) revocable(env rt.Env) (_ Conditional, revoke func()) {
 	}
 	judge, makeRows := c.Judge, c.Make
 	c.Judge = func(f *Fetched) error { return unlessRevoked(func() error { return judge(f) }) }
-	c.Make = func(h Head) (rows []Row, err error) {
+	c.Make = func(h replica.Head) (rows []replica.Row, err error) {
 		err = unlessRevoked(func() (err error) { rows, err = makeRows(h); return err })
 		return rows, err
 	}

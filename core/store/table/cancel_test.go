@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/cluster/quorum"
+	"granary/core/store/table/replica"
 )
 
 // A transaction whose context ends during its commit is still reported as committed, and its After functions
@@ -18,7 +19,7 @@ func TestAfterRunsWhenCancelledDuringCommit(t *testing.T) {
 	c.do(n, func(ctx context.Context) {
 		ctx, cancel := n.env.WithTimeout(ctx, time.Second)
 		defer cancel()
-		err := n.tables.Change(ctx, func(rows func([]byte) *Tx) error {
+		err := n.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
 			rows(markPK).After(func() { ran = true })
 			return place(rows(markPK), n.marks, "k", mark{Stamp: 5})
 		})
@@ -40,7 +41,7 @@ func TestApplyDoesNotWaitForASlowCommit(t *testing.T) {
 	c.do(n, func(ctx context.Context) {
 		short, cancel := n.env.WithTimeout(ctx, time.Second)
 		defer cancel()
-		if err := n.tables.Apply(short, markPK, []Row{row}); !errors.Is(err, context.DeadlineExceeded) {
+		if err := n.tables.Apply(short, markPK, []replica.Row{row}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want the deadline's error", err)
 		}
 		n.env.Sleep(ctx, n.commit)
@@ -68,13 +69,13 @@ func TestWriteIfCallsNothingAfterItReturned(t *testing.T) {
 				}
 				return nil
 			},
-			Make: func(h Head) ([]Row, error) {
+			Make: func(h replica.Head) ([]replica.Row, error) {
 				row, err := n.locks.Row(lockRow.Sort, lock{Head: h, Holder: 2})
-				return []Row{row}, err
+				return []replica.Row{row}, err
 			}})
 		if returned = true; !errors.Is(err, quorum.ErrUnknown) {
 			t.Errorf("got %v, want an unknown outcome", err)
 		}
-		n.env.Sleep(ctx, WriteTimeout)
+		n.env.Sleep(ctx, replica.WriteTimeout)
 	})
 }

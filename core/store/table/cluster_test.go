@@ -15,6 +15,7 @@ import (
 	"granary/core/lib/kv/memkv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/netsim"
 	simnet "granary/sim/net"
@@ -41,10 +42,10 @@ type testNode struct {
 	env    *sched.Env
 	tables *Tables
 	jobs   *job.Registry
-	marks  *Table[mark]
-	lists  *Table[mark]
-	cells  *Table[cell]
-	locks  *Table[lock]
+	marks  *replica.Table[mark]
+	lists  *replica.Table[mark]
+	cells  *replica.Table[cell]
+	locks  *replica.Table[lock]
 	store  *memkv.Store
 	image  *memkv.Image
 	full   error // why there is no room
@@ -145,22 +146,22 @@ func (c *testCluster) boot(network *simnet.Net, name string, id rpc.Identity,
 				n.tables.OnHeartbeat(from, news, asked)
 			}})
 		group := rt.NewGroup(n.env, n.env.Background())
-		reg := &Registry{}
+		reg := &replica.Registry{}
 		def := markDef()
 		def.Global = full
-		n.lists = Register(reg, def)
+		n.lists = replica.Register(reg, def)
 		voted := markDef()
 		voted.ID, voted.Name = 202, "voted mark"
-		voted.Head = func(m mark) Head { return Head{Stamp: hlc.Stamp(m.Stamp)} }
-		voted.Validate = func(_ *Tx, at Address, _ *mark, in mark) error {
+		voted.Head = func(m mark) replica.Head { return replica.Head{Stamp: hlc.Stamp(m.Stamp)} }
+		voted.Validate = func(_ *replica.Tx, at replica.Address, _ *mark, in mark) error {
 			if string(at.Sort) == "refused" {
-				return &Refusal{Code: "no", Msg: "refused"}
+				return &replica.Refusal{Code: "no", Msg: "refused"}
 			}
 			return nil
 		}
-		n.marks = Register(reg, voted)
-		n.cells = Register(reg, cellDef())
-		n.locks = Register(reg, lockDef())
+		n.marks = replica.Register(reg, voted)
+		n.cells = replica.Register(reg, cellDef())
+		n.locks = replica.Register(reg, lockDef())
 		collect := GC{WriteMax: testKeep, ReadMax: testWait, Every: time.Hour}
 		if full { // it runs its jobs
 			collect = GC{}
@@ -171,26 +172,26 @@ func (c *testCluster) boot(network *simnet.Net, name string, id rpc.Identity,
 			Jobs: n.jobs, Room: func() error { return n.full },
 			GC:              collect,
 			ComplianceClock: func() time.Duration { return n.env.Now() + n.waited }})
-		n.tables.RegisterFetch("row", func(r *Reader, args []byte) ([]Row, error) {
+		n.tables.RegisterFetch("row", func(r *replica.Reader, args []byte) ([]replica.Row, error) {
 			row, ok, err := n.marks.GetRow(r, args)
 			if !ok {
 				return nil, err
 			}
-			return []Row{row}, err
+			return []replica.Row{row}, err
 		})
-		n.tables.RegisterFetch("cell", func(r *Reader, args []byte) ([]Row, error) {
+		n.tables.RegisterFetch("cell", func(r *replica.Reader, args []byte) ([]replica.Row, error) {
 			row, ok, err := n.cells.GetRow(r, args)
 			if !ok {
 				return nil, err
 			}
-			return []Row{row}, err
+			return []replica.Row{row}, err
 		})
-		n.tables.RegisterFetch("lock", func(r *Reader, args []byte) ([]Row, error) {
+		n.tables.RegisterFetch("lock", func(r *replica.Reader, args []byte) ([]replica.Row, error) {
 			row, ok, err := n.locks.GetRow(r, args)
 			if !ok {
 				return nil, err
 			}
-			return []Row{row}, err
+			return []replica.Row{row}, err
 		})
 		if full {
 			n.tables.Start()
@@ -215,10 +216,10 @@ func (c *testCluster) do(n *testNode, f func(ctx context.Context)) int {
 }
 
 // have merges rows into the store of one node.
-func (c *testCluster) have(n *testNode, tab *Table[mark], pk []byte, rows marks) {
+func (c *testCluster) have(n *testNode, tab *replica.Table[mark], pk []byte, rows marks) {
 	c.t.Helper()
 	c.do(n, func(ctx context.Context) {
-		err := n.tables.Change(ctx, func(of func([]byte) *Tx) error {
+		err := n.tables.Change(ctx, func(of func([]byte) *replica.Tx) error {
 			for _, k := range rows.keys() {
 				if err := place(of(pk), tab, k, rows[k]); err != nil {
 					return err
@@ -233,25 +234,25 @@ func (c *testCluster) have(n *testNode, tab *Table[mark], pk []byte, rows marks)
 }
 
 // place merges a row into a store without a check.
-func place[T any](tx *Tx, tab *Table[T], sort string, v T) error {
+func place[T any](tx *replica.Tx, tab *replica.Table[T], sort string, v T) error {
 	row, err := tab.Row([]byte(sort), v)
 	if err == nil {
-		_, err = tx.Offer(Bootstrap, []Row{row})
+		_, err = tx.Offer(replica.Bootstrap, []replica.Row{row})
 	}
 	return err
 }
 
 // keyOf returns the local key of a row under markPK.
-func keyOf[T any](tab *Table[T], sort string) []byte {
+func keyOf[T any](tab *replica.Table[T], sort string) []byte {
 	return rowkey.Append(nil, layout.PrefixOf(markPK), byte(tab.ID()), markPK, []byte(sort))
 }
 
 // local returns the rows of one node.
-func (c *testCluster) local(n *testNode, tab *Table[mark], pk []byte) marks {
+func (c *testCluster) local(n *testNode, tab *replica.Table[mark], pk []byte) marks {
 	c.t.Helper()
 	all := marks{}
 	c.do(n, func(context.Context) {
-		err := n.tables.Local(pk, func(r *Reader) error {
+		err := n.tables.Local(pk, func(r *replica.Reader) error {
 			return tab.Scan(r, nil, nil, func(sort []byte, v mark) bool {
 				all[string(sort)] = v
 				return true

@@ -18,14 +18,14 @@ import (
 type Conditional struct {
 	Subject string // names the write in errors
 	// Row is the row. Its Query returns the row with what belongs to it.
-	Row RowQuery
+	Row replica.RowQuery
 	// ID identifies the new state. Began is as in Batch.
 	ID    [16]byte
 	Began hlc.Stamp
 	// Judge returns an error if the state that was read does not allow the write. WriteIf returns that error.
 	Judge func(*Fetched) error
 	// Make makes the row batch of the new state, the voted row last.
-	Make func(Head) ([]Row, error)
+	Make func(replica.Head) ([]replica.Row, error)
 }
 
 // ErrConflict means that other conditional writes of the row were faster until the deadline. Certainly
@@ -53,15 +53,15 @@ const (
 // Cost: one round trip to the farthest replica if no other write is in the way; two to a write quorum if a
 // replica is silent; one if Judge refuses.
 // Source: DESIGN.md, "Conditional writes".
-func (t *Tables) WriteIf(ctx context.Context, c Conditional) (Head, error) {
+func (t *Tables) WriteIf(ctx context.Context, c Conditional) (replica.Head, error) {
 	head, _, err := t.writeIf(ctx, c, false)
 	return head, err
 }
 
 // writeIf implements WriteIf and WriteLasting.
-func (t *Tables) writeIf(ctx context.Context, c Conditional, lasting bool) (_ Head, unanimous bool, _ error) {
+func (t *Tables) writeIf(ctx context.Context, c Conditional, lasting bool) (_ replica.Head, unanimous bool, _ error) {
 	type result struct {
-		head      Head
+		head      replica.Head
 		unanimous bool
 		err       error
 	}
@@ -97,10 +97,10 @@ type contest struct {
 // errUndecided means that the write goes on.
 var errUndecided = errors.New("not decided yet")
 
-func (c *contest) run(ctx context.Context) (Head, error) {
+func (c *contest) run(ctx context.Context) (replica.Head, error) {
 	now, err := c.nearest(ctx)
 	if err != nil {
-		return Head{}, err
+		return replica.Head{}, err
 	}
 	if now != nil {
 		head, err := c.fast(ctx, now)
@@ -125,7 +125,7 @@ func (c *contest) run(ctx context.Context) (Head, error) {
 		}
 		rest = min(2*rest, restMax)
 	}
-	return Head{}, c.timedOut()
+	return replica.Head{}, c.timedOut()
 }
 
 // timedOut is the error after the deadline.
@@ -167,7 +167,7 @@ func (c *contest) nearest(ctx context.Context) (*Fetched, error) {
 }
 
 // propose makes the proposal that follows a state.
-func (c *contest) propose(b Ballot, f *Fetched) error {
+func (c *contest) propose(b replica.Ballot, f *Fetched) error {
 	now, err := f.state(c.row)
 	if err != nil {
 		return err
@@ -181,21 +181,21 @@ func (c *contest) propose(b Ballot, f *Fetched) error {
 // fast proposes without asking before, which decides if all replicas accept. It tries twice: behind the state
 // that it was given, and behind the newer one that the answers show. In a table without votes no head tells a
 // replica that the coordinator has missed a plain write. So there it proposes nothing.
-func (c *contest) fast(ctx context.Context, now *Fetched) (Head, error) {
+func (c *contest) fast(ctx context.Context, now *Fetched) (replica.Head, error) {
 	if s, err := c.Registry().Schema(c.row.Table); err != nil || !s.Voted() {
-		return Head{}, errUndecided
+		return replica.Head{}, errUndecided
 	}
 	for range 2 {
 		view, err := c.view()
 		if err != nil || len(view.Live) != 1 {
-			return Head{}, errUndecided
+			return replica.Head{}, errUndecided
 		}
 		b, err := c.ballot(ctx)
 		if err == nil {
 			err = c.propose(b, now)
 		}
 		if err != nil {
-			return Head{}, err
+			return replica.Head{}, err
 		}
 		seen, err := c.offer(ctx, view, b)
 		if err == nil {
@@ -203,29 +203,29 @@ func (c *contest) fast(ctx context.Context, now *Fetched) (Head, error) {
 			return c.mine.Head, nil
 		}
 		if seen == nil {
-			return Head{}, errUndecided
+			return replica.Head{}, errUndecided
 		}
 		dead := c.mine.Head
 		if c.mine = nil; c.refused != nil {
-			return Head{}, c.refused
+			return replica.Head{}, c.refused
 		}
 		if !seen.conclusive(c.row, dead) || c.Judge(seen) != nil {
-			return Head{}, errUndecided
+			return replica.Head{}, errUndecided
 		}
 		now = seen
 	}
-	return Head{}, errUndecided
+	return replica.Head{}, errUndecided
 }
 
 // offer sends a fast proposal. If a replica is silent or refuses, but a write quorum has accepted, a second
 // round decides. If too few can ever accept, it returns what the replicas have instead.
-func (c *contest) offer(ctx context.Context, view migration.View, b Ballot) (seen *Fetched, err error) {
+func (c *contest) offer(ctx context.Context, view migration.View, b replica.Ballot) (seen *Fetched, err error) {
 	set := view.Live[0]
 	round := c.start(view, replica.Ask{Phase: replica.FastAccept, Ballot: b, Proposal: c.mine,
 		Began: c.Began})
 	defer round.Detach(c.mine.Size())
 	seen = c.newFetched(view, c.row.PK, c.row.Query.Name, c.subject)
-	c.promised = map[rt.NodeID]Ballot{}
+	c.promised = map[rt.NodeID]replica.Ballot{}
 	for _, n := range set.Nodes {
 		c.promised[n] = b
 	}
@@ -250,7 +250,7 @@ func (c *contest) offer(ctx context.Context, view migration.View, b Ballot) (see
 		case quorum.Newest:
 			accepted[reply.Node] = true
 		case quorum.Refused:
-			if r := (*Refusal)(nil); errors.As(answer.Err, &r) {
+			if r := (*replica.Refusal)(nil); errors.As(answer.Err, &r) {
 				c.refused = r
 			}
 			refused[reply.Node] = true
@@ -284,23 +284,23 @@ func (c *contest) offer(ctx context.Context, view migration.View, b Ballot) (see
 // attempt finds the present state under a new ballot, judges it, and proposes.
 //
 // Errors: errPassed if others were faster; errUndecided if a new ballot is needed at once.
-func (c *contest) attempt(ctx context.Context) (Head, error) {
+func (c *contest) attempt(ctx context.Context) (replica.Head, error) {
 	view, err := c.view()
 	if err != nil {
-		return Head{}, err
+		return replica.Head{}, err
 	}
 	b, err := c.ballot(ctx)
 	if err != nil {
-		return Head{}, err
+		return replica.Head{}, err
 	}
 	f, used, err := c.current(ctx, view, b)
 	if err != nil {
-		return Head{}, errPassed
+		return replica.Head{}, errPassed
 	}
 	defer f.Close()
 	now, err := f.state(c.row)
 	if err != nil {
-		return Head{}, err
+		return replica.Head{}, err
 	}
 	if done, err := c.fate(now); done || err != nil {
 		c.close(view, b, f).Detach(0)
@@ -308,32 +308,32 @@ func (c *contest) attempt(ctx context.Context) (Head, error) {
 	}
 	if err := c.Judge(f); err != nil {
 		if c.mine != nil { // the state changed without a new head, or the judgement depends on the time
-			return Head{}, c.withdraw(ctx, view, b, f, err)
+			return replica.Head{}, c.withdraw(ctx, view, b, f, err)
 		}
 		c.close(view, b, f).Detach(0)
-		return Head{}, err
+		return replica.Head{}, err
 	}
 	if c.refused != nil {
-		return Head{}, c.withdraw(ctx, view, b, f, c.refused)
+		return replica.Head{}, c.withdraw(ctx, view, b, f, c.refused)
 	}
 	if used {
-		return Head{}, errUndecided
+		return replica.Head{}, errUndecided
 	}
 	if c.mine == nil {
 		if err := c.propose(b, f); err != nil {
-			return Head{}, err
+			return replica.Head{}, err
 		}
 	}
 	c.slow = true
 	accepted, err := c.accept(ctx, view, replica.Ask{Ballot: b, Proposal: c.mine, Began: c.Began})
 	if err != nil {
 		i := slices.IndexFunc(c.causes, func(f quorum.Failure) bool {
-			return errors.As(f.Err, new(*Refusal))
+			return errors.As(f.Err, new(*replica.Refusal))
 		})
 		if i >= 0 {
 			c.refused = c.causes[i].Err
 		}
-		return Head{}, errPassed
+		return replica.Head{}, errPassed
 	}
 	c.learn(view, b, c.mine, accepted).Detach(0)
 	return c.mine.Head, nil
@@ -343,7 +343,7 @@ func (c *contest) attempt(ctx context.Context) (Head, error) {
 // ballot b before any of its replicas has promised a higher one, under which another node may finish mine.
 //
 // Errors: refusal; errPassed if that is not certain.
-func (c *contest) withdraw(ctx context.Context, view migration.View, b Ballot, f *Fetched,
+func (c *contest) withdraw(ctx context.Context, view migration.View, b replica.Ballot, f *Fetched,
 	refusal error) error {
 	round := c.close(view, b, f)
 	defer round.Detach(0)

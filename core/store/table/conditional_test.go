@@ -22,9 +22,9 @@ import (
 
 // lock is a row that is written under conditions. Holder 0 is a tombstone.
 type lock struct {
-	Head    Head   `cbor:"1,keyasint"`
-	Holder  byte   `cbor:"2,keyasint,omitempty"`
-	Decided Ballot `cbor:"3,keyasint,omitzero"`
+	Head    replica.Head   `cbor:"1,keyasint"`
+	Holder  byte           `cbor:"2,keyasint,omitempty"`
+	Decided replica.Ballot `cbor:"3,keyasint,omitzero"`
 }
 
 func (l lock) Join(o lock) lock {
@@ -41,21 +41,21 @@ func (l lock) newest() hlc.Stamp { return max(l.Head.Stamp, l.Decided.Stamp) }
 
 var kindLock = codec.Register(0xf8, 1, "lock")
 
-func lockDef() Def[lock] {
-	return Def[lock]{ID: 204, Name: "lock", Kind: kindLock, Version: 1, PKLen: 1, Join: lock.Join,
-		Head: func(l lock) Head { return l.Head }, Newest: lock.newest,
+func lockDef() replica.Def[lock] {
+	return replica.Def[lock]{ID: 204, Name: "lock", Kind: kindLock, Version: 1, PKLen: 1, Join: lock.Join,
+		Head: func(l lock) replica.Head { return l.Head }, Newest: lock.newest,
 		Tombstone: func(l lock) bool { return l.Holder == 0 },
-		Decided:   func(l lock) Ballot { return l.Decided },
-		Decide:    func(l lock, b Ballot) lock { l.Decided = b; return l }}
+		Decided:   func(l lock) replica.Ballot { return l.Decided },
+		Decide:    func(l lock, b replica.Ballot) lock { l.Decided = b; return l }}
 }
 
-var lockRow = RowQuery{Table: 204, PK: markPK, Sort: []byte("k"), Query: Query{Name: "lock",
+var lockRow = replica.RowQuery{Table: 204, PK: markPK, Sort: []byte("k"), Query: replica.Query{Name: "lock",
 	Args: []byte("k")}}
 
 var errHeld = errors.New("the condition is false")
 
 // take gives the lock to a holder, 0 for none, if it has the expected one.
-func (n *testNode) take(ctx context.Context, holder, expect byte, id uint16) (Head, error) {
+func (n *testNode) take(ctx context.Context, holder, expect byte, id uint16) (replica.Head, error) {
 	return n.tables.WriteIf(ctx, Conditional{Subject: "lock", Row: lockRow,
 		ID: [16]byte{byte(id >> 8), byte(id)},
 		Judge: func(f *Fetched) error {
@@ -64,20 +64,20 @@ func (n *testNode) take(ctx context.Context, holder, expect byte, id uint16) (He
 			}
 			return nil
 		},
-		Make: func(h Head) ([]Row, error) {
+		Make: func(h replica.Head) ([]replica.Row, error) {
 			row, err := n.locks.Row(lockRow.Sort, lock{Head: h, Holder: holder})
-			return []Row{row}, err
+			return []replica.Row{row}, err
 		}})
 }
 
 // force gives the lock to a holder by a plain write.
 func (n *testNode) force(ctx context.Context, holder byte, id uint16) error {
 	_, err := n.tables.WriteOne(ctx, Write{Subject: "lock", PK: markPK,
-		Items: []Item{{Voted: func(s hlc.Stamp) ([]Row, error) {
-			row, err := n.locks.Row(lockRow.Sort, lock{Head: Head{Stamp: s, ID: [16]byte{byte(id >> 8),
+		Items: []Item{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
+			row, err := n.locks.Row(lockRow.Sort, lock{Head: replica.Head{Stamp: s, ID: [16]byte{byte(id >> 8),
 				byte(id)}},
 				Holder: holder})
-			return []Row{row}, err
+			return []replica.Row{row}, err
 		}}}})
 	return err
 }
@@ -326,15 +326,15 @@ func TestConditionalMutants(t *testing.T) {
 // hold merges a plain write of the lock into one replica.
 func (c *testCluster) hold(n *testNode, holder byte) lock {
 	c.t.Helper()
-	l := lock{Head: Head{Stamp: c.stamp(), ID: [16]byte{holder}}, Holder: holder}
-	c.transact(n, func(tx *Tx) error { return place(tx, n.locks, "k", l) })
+	l := lock{Head: replica.Head{Stamp: c.stamp(), ID: [16]byte{holder}}, Holder: holder}
+	c.transact(n, func(tx *replica.Tx) error { return place(tx, n.locks, "k", l) })
 	return l
 }
 
 // accept has replicas accept that a holder takes the free lock, as if the coordinator stopped then.
 func (c *testCluster) accept(holder byte, at ...*testNode) {
 	c.t.Helper()
-	b := Ballot{Stamp: c.stamp(), ID: [16]byte{holder}}
+	b := replica.Ballot{Stamp: c.stamp(), ID: [16]byte{holder}}
 	head := replica.State{Gone: true}.Next(0, b.Stamp, b.ID)
 	for _, n := range at {
 		c.do(n, func(ctx context.Context) {
@@ -344,7 +344,7 @@ func (c *testCluster) accept(holder byte, at ...*testNode) {
 			}
 			resp, err := n.tables.handleDecide(ctx, n.env.Self(), &replica.Ask{Phase: replica.Accept,
 				Row:    lockRow,
-				Ballot: b, Proposal: &replica.Proposal{Head: head, Rows: []Row{row}}, Plan: c.view.Plan()})
+				Ballot: b, Proposal: &replica.Proposal{Head: head, Rows: []replica.Row{row}}, Plan: c.view.Plan()})
 			if err != nil || !resp.OK {
 				c.t.Errorf("not accepted: %+v, %v", resp, err)
 			}
@@ -367,7 +367,7 @@ func (c *testCluster) try(n *testNode, holder byte) (taken bool) {
 // promise has a replica promise a ballot of a coordinator that then stops.
 func (c *testCluster) promise(n *testNode) {
 	c.t.Helper()
-	b := Ballot{Stamp: c.stamp().Add(time.Second)}
+	b := replica.Ballot{Stamp: c.stamp().Add(time.Second)}
 	c.do(n, func(ctx context.Context) {
 		resp, err := n.tables.handleDecide(ctx, n.env.Self(), &replica.Ask{Phase: replica.Prepare,
 			Row: lockRow, Ballot: b, Plan: c.view.Plan()})
@@ -447,7 +447,7 @@ func TestConditionalAfterCollection(t *testing.T) {
 		}
 		c.run(time.Second)
 		for _, n := range c.nodes {
-			c.transact(n, func(tx *Tx) error { return place(tx, n.locks, "k", old) })
+			c.transact(n, func(tx *replica.Tx) error { return place(tx, n.locks, "k", old) })
 		}
 		var holder byte
 		c.do(c.nodes[1], func(ctx context.Context) { holder, _ = c.nodes[1].holder(ctx) })
@@ -475,7 +475,7 @@ func TestConditionalReachesAll(t *testing.T) {
 	})
 	c.run(time.Second)
 	c.do(missed, func(context.Context) {
-		err := missed.tables.Local(markPK, func(r *Reader) error {
+		err := missed.tables.Local(markPK, func(r *replica.Reader) error {
 			l, _, err := missed.locks.Get(r, lockRow.Sort)
 			if l.Holder != 1 {
 				t.Error("the replica still lacks it")
@@ -492,10 +492,10 @@ func TestConditionalReachesAll(t *testing.T) {
 // next one to write it has a right clock, and the others answer late. Its write must count all the same.
 func TestConditionalBehindClock(t *testing.T) {
 	c := newGCCluster(t)
-	ahead := Ballot{Stamp: c.stamp().Add(time.Hour), ID: [16]byte{9}}
-	l := lock{Head: Head{Stamp: 1}.Next(ahead.Stamp, ahead.ID), Holder: 1, Decided: ahead}
+	ahead := replica.Ballot{Stamp: c.stamp().Add(time.Hour), ID: [16]byte{9}}
+	l := lock{Head: replica.Head{Stamp: 1}.Next(ahead.Stamp, ahead.ID), Holder: 1, Decided: ahead}
 	for _, n := range c.nodes {
-		c.transact(n, func(tx *Tx) error { return place(tx, n.locks, "k", l) })
+		c.transact(n, func(tx *replica.Tx) error { return place(tx, n.locks, "k", l) })
 	}
 	for _, late := range []string{"b", "c"} {
 		if err := c.model.Degrade(late, "a", netsim.Extra{Delay: 4 * roundTrip}); err != nil {
@@ -543,7 +543,7 @@ func TestConditionalLeftOpen(t *testing.T) {
 		open := 0
 		for _, n := range c.nodes {
 			c.do(n, func(context.Context) {
-				err := n.tables.eachOpen(rowkey.Under(0, 0xffff), func(RowQuery, replica.Acceptor) bool {
+				err := n.tables.eachOpen(rowkey.Under(0, 0xffff), func(replica.RowQuery, replica.Acceptor) bool {
 					open++
 					return true
 				})

@@ -73,7 +73,7 @@ func ConsistencyOf(ctx context.Context) Consistency {
 // Source: DESIGN.md, "Monotonic reads"; the write-back of reads is that of ABD (Attiya, Bar-Noy and Dolev).
 func (t *Tables) fetchMonotonic(ctx context.Context, f *Fetched, again func() (*Fetched, error)) (*Fetched,
 	error) {
-	ctx, cancel := t.env.WithTimeout(ctx, ReadTimeout)
+	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	for {
 		held, err := f.writeBack(ctx)
@@ -115,9 +115,9 @@ func (f *Fetched) writeBack(ctx context.Context) (held bool, err error) {
 	}
 	t.env.Sometimes("monotonic read wrote back", true)
 	t.env.Count("table_writebacks_total", 1)
-	req := &writeRequest{PK: f.pk, Items: [][]Row{brought.batch(brought.ordered())}, Over: newest,
+	req := &writeRequest{PK: f.pk, Items: [][]replica.Row{brought.batch(brought.ordered())}, Over: newest,
 		Back: true, Plan: f.view.Plan()}
-	round := quorum.Start(t.quorum, t.topology.Nearest(rest), 0, WriteTimeout,
+	round := quorum.Start(t.quorum, t.topology.Nearest(rest), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 			return methodWrite.Call(ctx, t.endpoint, to, req)
 		})
@@ -248,7 +248,7 @@ func (f *Fetched) holders(voted bool) (*quorum.Tally, []rt.NodeID, error) {
 // heldBy reports whether a replica with these rows holds the join. Of a voted row only the head counts: the
 // replica voted Newest for it, since it still is the newest there. The rest of the row follows later, so a
 // row with a zero head is held where there is none. Derived rows count through the rows that they belong to.
-func (f *Fetched) heldBy(have []Row) (bool, error) {
+func (f *Fetched) heldBy(have []replica.Row) (bool, error) {
 	values := map[rowKey][]byte{}
 	for _, row := range have {
 		values[rowKey{row.Table, string(row.Sort)}] = row.Value
@@ -265,7 +265,7 @@ func (f *Fetched) heldBy(have []Row) (bool, error) {
 		case !s.Voted():
 			ok = ok && string(value) == string(row.Value)
 		default:
-			var a, b Head
+			var a, b replica.Head
 			if ok {
 				a, err = s.Head(value)
 			}

@@ -13,6 +13,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
+	"granary/core/store/table/replica"
 	"granary/netsim"
 	"granary/sim/sched"
 )
@@ -23,7 +24,7 @@ type cell struct {
 	Write byte      `cbor:"2,keyasint"`
 }
 
-func (c cell) head() Head { return Head{Stamp: c.Stamp, ID: [16]byte{c.Write}} }
+func (c cell) head() replica.Head { return replica.Head{Stamp: c.Stamp, ID: [16]byte{c.Write}} }
 
 func (c cell) stamp() hlc.Stamp { return c.Stamp }
 
@@ -36,8 +37,8 @@ func (c cell) Join(o cell) cell {
 
 var kindCell = codec.Register(0xf7, 1, "cell")
 
-func cellDef() Def[cell] {
-	return Def[cell]{ID: 203, Name: "cell", Kind: kindCell, Version: 1, PKLen: 1, Join: cell.Join,
+func cellDef() replica.Def[cell] {
+	return replica.Def[cell]{ID: 203, Name: "cell", Kind: kindCell, Version: 1, PKLen: 1, Join: cell.Join,
 		Head: cell.head, Newest: cell.stamp,
 		Tombstone: func(c cell) bool { return c.Write >= wiped }}
 }
@@ -47,9 +48,9 @@ const wiped = 200
 
 func (n *testNode) set(ctx context.Context, id byte) (hlc.Stamp, error) {
 	return n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK,
-		Items: []Item{{Voted: func(s hlc.Stamp) ([]Row, error) {
+		Items: []Item{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
 			row, err := n.cells.Row([]byte("k"), cell{s, id})
-			return []Row{row}, err
+			return []replica.Row{row}, err
 		}}}})
 }
 
@@ -66,14 +67,14 @@ func (n *testNode) get(ctx context.Context) (byte, error) {
 // put merges a cell into one replica.
 func (c *testCluster) put(n *testNode, v cell) {
 	c.t.Helper()
-	c.transact(n, func(tx *Tx) error { return place(tx, n.cells, "k", v) })
+	c.transact(n, func(tx *replica.Tx) error { return place(tx, n.cells, "k", v) })
 }
 
 // transact runs a transaction of one replica.
-func (c *testCluster) transact(n *testNode, f func(*Tx) error) {
+func (c *testCluster) transact(n *testNode, f func(*replica.Tx) error) {
 	c.t.Helper()
 	c.do(n, func(ctx context.Context) {
-		err := n.tables.Change(ctx, func(rows func([]byte) *Tx) error { return f(rows(markPK)) })
+		err := n.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error { return f(rows(markPK)) })
 		if err != nil {
 			c.t.Error(err)
 		}

@@ -16,7 +16,7 @@ var methodDecide = rpc.NewMethod[replica.Ask, fetchResponse]("table.decide", rpc
 
 func (t *Tables) handleDecide(ctx context.Context, from rt.NodeID, req *replica.Ask) (*fetchResponse, error) {
 	resp := &fetchResponse{}
-	read := func(r *Reader) (err error) {
+	read := func(r *replica.Reader) (err error) {
 		*resp = fetchResponse{}
 		if req.Phase == replica.Learn {
 			return nil
@@ -27,7 +27,7 @@ func (t *Tables) handleDecide(ctx context.Context, from rt.NodeID, req *replica.
 		return err
 	}
 	p, err := t.Decide(ctx, req, t.stampMax(req.Over), read)
-	var refusal *Refusal
+	var refusal *replica.Refusal
 	if errors.As(err, &refusal) {
 		return &fetchResponse{Code: refusal.Code, Msg: refusal.Msg}, nil
 	}
@@ -48,7 +48,7 @@ func answerOfDecide(reply quorum.Reply[*fetchResponse]) quorum.Answer {
 	case reply.Err != nil:
 		return quorum.Answer{Vote: quorum.Failed, Err: reply.Err}
 	case v.Code != "":
-		return quorum.Answer{Vote: quorum.Refused, Err: &Refusal{Code: v.Code, Msg: v.Msg}}
+		return quorum.Answer{Vote: quorum.Refused, Err: &replica.Refusal{Code: v.Code, Msg: v.Msg}}
 	case !v.OK:
 		return quorum.Answer{Vote: quorum.TooOld, Head: v.Promised.Stamp}
 	case v.InSync:

@@ -19,20 +19,20 @@ var errPassed = errors.New("a newer attempt was faster")
 // decider finds out which state of a row is decided, and has it decided if that is open.
 type decider struct {
 	*Tables
-	row     RowQuery
+	row     replica.RowQuery
 	subject string
 	heard   hlc.Stamp        // the newest stamp of an answer
 	causes  []quorum.Failure // of the last round that failed
 	// promised has the highest ballot that each replica is known to have promised. raised says that the last
 	// Prepare found a higher one somewhere.
-	promised map[rt.NodeID]Ballot
+	promised map[rt.NodeID]replica.Ballot
 	raised   bool
 }
 
 func (d *decider) view() (migration.View, error) { return d.topology.View(layout.PrefixOf(d.row.PK)) }
 
 // ballot returns a ballot above all that were heard of.
-func (d *decider) ballot(ctx context.Context) (b Ballot, err error) {
+func (d *decider) ballot(ctx context.Context) (b replica.Ballot, err error) {
 	b.Stamp, err = d.clock.After(ctx, d.heard)
 	r := d.env.Rand("table/ballot").Uint64()
 	for i := range 8 {
@@ -55,7 +55,7 @@ func (d *decider) hear(reply quorum.Reply[*fetchResponse]) {
 // start sends a message to all replicas of a view.
 func (d *decider) start(view migration.View, req replica.Ask) *quorum.Round[*fetchResponse] {
 	req.Row, req.Plan, req.Over = d.row, view.Plan(), d.heard
-	return quorum.Start(d.quorum, d.topology.Nearest(view.Targets()), 0, WriteTimeout,
+	return quorum.Start(d.quorum, d.topology.Nearest(view.Targets()), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
 			return d.checked(methodDecide.Call(ctx, d.endpoint, to, &req))
 		})
@@ -100,10 +100,10 @@ func (d *decider) accept(ctx context.Context, view migration.View, req replica.A
 }
 
 // learn tells all replicas what was decided at a ballot. Those that have the rows get only the head.
-func (d *decider) learn(view migration.View, b Ballot, p *replica.Proposal,
+func (d *decider) learn(view migration.View, b replica.Ballot, p *replica.Proposal,
 	has map[rt.NodeID]bool) *quorum.Round[*fetchResponse] {
 	head := &replica.Proposal{Head: p.Head}
-	return quorum.Start(d.quorum, view.Targets(), 0, WriteTimeout,
+	return quorum.Start(d.quorum, view.Targets(), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
 			req := &replica.Ask{Phase: replica.Learn, Row: d.row, Ballot: b, Proposal: p, Plan: view.Plan()}
 			if has[to] {
@@ -115,7 +115,7 @@ func (d *decider) learn(view migration.View, b Ballot, p *replica.Proposal,
 
 // current returns the state of the row, after a write quorum has promised ballot b and holds that state. It
 // first finishes what may have been decided. used says that b was needed for that.
-func (d *decider) current(ctx context.Context, view migration.View, b Ballot) (f *Fetched, used bool,
+func (d *decider) current(ctx context.Context, view migration.View, b replica.Ballot) (f *Fetched, used bool,
 	err error) {
 	var replies []quorum.Reply[*fetchResponse]
 	f = d.newFetched(view, d.row.PK, d.row.Query.Name, d.subject)
@@ -145,7 +145,7 @@ func (d *decider) current(ctx context.Context, view migration.View, b Ballot) (f
 
 // hold makes sure that the state is at a write quorum before anything is built upon it. Whatever was decided
 // below ballot b is in that state, or older.
-func (d *decider) hold(ctx context.Context, view migration.View, b Ballot, f *Fetched) error {
+func (d *decider) hold(ctx context.Context, view migration.View, b replica.Ballot, f *Fetched) error {
 	tally, rest, err := f.holders(true)
 	if err != nil || tally.Verdict(false) == quorum.Acked {
 		return err
@@ -161,14 +161,14 @@ func (d *decider) hold(ctx context.Context, view migration.View, b Ballot, f *Fe
 		has[node] = !slices.Contains(rest, node)
 	}
 	p := &replica.Proposal{Head: now.Head, Rows: f.batch(f.ordered())}
-	below := Ballot{Stamp: b.Stamp - 1, ID: b.ID}
+	below := replica.Ballot{Stamp: b.Stamp - 1, ID: b.ID}
 	round := d.learn(view, below, p, has)
 	defer round.Detach(p.Size())
 	return d.gather(ctx, view, round, func(quorum.Reply[*fetchResponse]) {})
 }
 
 // finish has accepted under ballot b what may have been decided under a lower one.
-func (d *decider) finish(ctx context.Context, view migration.View, b Ballot, f *Fetched,
+func (d *decider) finish(ctx context.Context, view migration.View, b replica.Ballot, f *Fetched,
 	replies []quorum.Reply[*fetchResponse]) (used bool, err error) {
 	now, err := f.state(d.row)
 	if err != nil {
@@ -232,7 +232,7 @@ func (d *decider) replanned(view migration.View) bool {
 }
 
 // close tells all replicas that nothing is open any more up to ballot b, at which f is the state.
-func (d *decider) close(view migration.View, b Ballot, f *Fetched) *quorum.Round[*fetchResponse] {
+func (d *decider) close(view migration.View, b replica.Ballot, f *Fetched) *quorum.Round[*fetchResponse] {
 	now, _ := f.state(d.row) // which was decoded before
 	return d.learn(view, b, &replica.Proposal{Head: now.Head}, nil)
 }

@@ -14,7 +14,8 @@
 //  3. [ListRows] pages through the rows of a partition key, and folds common prefixes on the replicas.
 //     [ScanRows] pages through all rows of a range.
 //  4. A replica that missed a write gets it later (package repair).
-//  5. Hooks of a [Def] run inside the replica's transaction, on every replica, and see only that transaction.
+//  5. Hooks of a [replica.Def] run inside the replica's transaction, on every replica, and see only that
+//     transaction.
 //
 // Sources: Dynamo (quorums, read repair); Shapiro et al., "Conflict-free Replicated Data Types".
 package table

@@ -28,7 +28,7 @@ const (
 
 // Fetcher chooses the rows of one partition key that a named Fetch returns: a row and those that depend on
 // it. It runs inside a read transaction and must be pure.
-type Fetcher func(r *Reader, args []byte) ([]Row, error)
+type Fetcher func(r *replica.Reader, args []byte) ([]replica.Row, error)
 
 type fetchRequest struct {
 	Name string         `cbor:"1,keyasint"`
@@ -36,13 +36,13 @@ type fetchRequest struct {
 	Args []byte         `cbor:"3,keyasint,omitempty"`
 	Plan migration.Plan `cbor:"4,keyasint,omitzero"`
 	// Table and Sort name the row whose open proposal the reader must know; zero: none.
-	Table ID     `cbor:"5,keyasint,omitempty"`
-	Sort  []byte `cbor:"6,keyasint,omitempty"`
+	Table replica.ID `cbor:"5,keyasint,omitempty"`
+	Sort  []byte     `cbor:"6,keyasint,omitempty"`
 }
 
 // fetchResponse has the rows, and what is being decided about them.
 type fetchResponse struct {
-	Rows []Row `cbor:"1,keyasint,omitempty"`
+	Rows []replica.Row `cbor:"1,keyasint,omitempty"`
 	// Purged is the purge mark, set if there are no rows: tombstones up to it may be gone.
 	Purged hlc.Stamp `cbor:"2,keyasint,omitempty"`
 	// Promise answers a replica.Ask. A read has only Accepted.
@@ -65,7 +65,7 @@ func (t *Tables) RegisterFetch(name string, f Fetcher) { t.fetchers[name] = f }
 func (t *Tables) PruneFetch(name string, f func(*Fetched)) { t.pruners[name] = f }
 
 // Prune removes the joined rows of a table for which keep returns false.
-func Prune[T any](f *Fetched, t *Table[T], keep func(sort []byte) bool) {
+func Prune[T any](f *Fetched, t *replica.Table[T], keep func(sort []byte) bool) {
 	for key, row := range f.rows { //det:ok every row is judged by itself
 		if key.table == t.ID() && !keep(row.Sort) {
 			delete(f.rows, key)
@@ -80,7 +80,7 @@ func (t *Tables) handleFetch(_ context.Context, _ rt.NodeID, req *fetchRequest) 
 			return err
 		}
 		at := replica.NewReader(r, req.PK)
-		resp.Rows, err = t.query(at, Query{Name: req.Name, Args: req.Args})
+		resp.Rows, err = t.query(at, replica.Query{Name: req.Name, Args: req.Args})
 		if err == nil && len(resp.Rows) == 0 {
 			resp.Purged, err = at.Purged()
 		}
@@ -98,7 +98,7 @@ func (t *Tables) handleFetch(_ context.Context, _ rt.NodeID, req *fetchRequest) 
 }
 
 // query runs a Fetcher and copies the rows out of the transaction.
-func (t *Tables) query(r *Reader, q Query) ([]Row, error) {
+func (t *Tables) query(r *replica.Reader, q replica.Query) ([]replica.Row, error) {
 	f := t.fetchers[q.Name]
 	if f == nil {
 		return nil, fmt.Errorf("fetch %q: unknown", q.Name)
@@ -108,7 +108,7 @@ func (t *Tables) query(r *Reader, q Query) ([]Row, error) {
 }
 
 // cloneRows copies rows out of a transaction's memory.
-func cloneRows(rows []Row) []Row {
+func cloneRows(rows []replica.Row) []replica.Row {
 	for i := range rows {
 		rows[i].Sort, rows[i].Value = bytes.Clone(rows[i].Sort), bytes.Clone(rows[i].Value)
 	}
@@ -124,7 +124,7 @@ type Fetched struct {
 	subject string
 	prune   func(*Fetched)
 	replies []quorum.Reply[*fetchResponse]
-	rows    map[rowKey]Row
+	rows    map[rowKey]replica.Row
 	purged  hlc.Stamp // the newest purge mark of a reply
 	closed  bool
 	decided bool // what the rows say was decided, so no later read misses it
@@ -133,7 +133,7 @@ type Fetched struct {
 }
 
 type rowKey struct {
-	table ID
+	table replica.ID
 	sort  string
 }
 
@@ -144,14 +144,14 @@ type rowKey struct {
 // Cost: 1 round. Monotonic: another one when replicas disagree. Eventual: one round trip to the nearest
 // replica.
 func (t *Tables) Fetch(ctx context.Context, name string, pk, args []byte, subject string) (*Fetched, error) {
-	return t.FetchRow(ctx, RowQuery{PK: pk, Query: Query{Name: name, Args: args}}, subject)
+	return t.FetchRow(ctx, replica.RowQuery{PK: pk, Query: replica.Query{Name: name, Args: args}}, subject)
 }
 
 // FetchRow is Fetch of a row that may be written under conditions. It never returns a conditional write that
 // is not decided, nor misses one that is.
 //
 // Cost: as Fetch. While a write of the row is being decided: up to 3 rounds.
-func (t *Tables) FetchRow(ctx context.Context, row RowQuery, subject string) (*Fetched, error) {
+func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject string) (*Fetched, error) {
 	level := ConsistencyOf(ctx)
 	view := func() (migration.View, error) { return t.view(row.PK) }
 	req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args}
@@ -175,7 +175,7 @@ func (t *Tables) FetchRow(ctx context.Context, row RowQuery, subject string) (*F
 // FetchGlobal is Fetch over a read quorum of the voters of the global tables.
 func (t *Tables) FetchGlobal(ctx context.Context, name string, args []byte, subject string) (*Fetched,
 	error) {
-	req := fetchRequest{Name: name, PK: GlobalPK(), Args: args}
+	req := fetchRequest{Name: name, PK: replica.GlobalPK(), Args: args}
 	return t.fetch(ctx, t.topology.GlobalView, false, req, subject)
 }
 
@@ -210,9 +210,9 @@ func (t *Tables) fetchOf(ctx context.Context, view migration.View, wants layout.
 		first = wants.Write
 		f.hedgeDelay = t.topology.HedgeDelay(nodes)
 	}
-	rctx, cancel := t.env.WithTimeout(ctx, ReadTimeout)
+	rctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
-	f.round = quorum.Start(t.quorum, nodes, first, ReadTimeout,
+	f.round = quorum.Start(t.quorum, nodes, first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
 			return t.checked(methodFetch.Call(ctx, t.endpoint, to, req))
 		})
@@ -228,14 +228,14 @@ func (t *Tables) fetchOf(ctx context.Context, view migration.View, wants layout.
 // when they are joined.
 func (t *Tables) checked(resp *fetchResponse, err error) (*fetchResponse, error) {
 	if err == nil {
-		err = t.CheckBallot(resp.Promised.Higher(Ballot{Stamp: resp.Purged}), resp.Accepted)
+		err = t.CheckBallot(resp.Promised.Higher(replica.Ballot{Stamp: resp.Purged}), resp.Accepted)
 	}
 	return resp, err
 }
 
 func (t *Tables) newFetched(view migration.View, pk []byte, query, subject string) *Fetched {
 	return &Fetched{tables: t, view: view, pk: pk, subject: subject, prune: t.pruners[query],
-		rows: map[rowKey]Row{}}
+		rows: map[rowKey]replica.Row{}}
 }
 
 // gather adds replies until they decide tally, and reports whether there were enough.
@@ -260,12 +260,12 @@ func (f *Fetched) add(reply quorum.Reply[*fetchResponse]) error {
 }
 
 // settled reports whether a replica that lacks a row of the join has known it, and dropped it.
-func (f *Fetched) settled(row Row) bool {
+func (f *Fetched) settled(row replica.Row) bool {
 	s, err := f.tables.Registry().Schema(row.Table)
 	return err == nil && s.Settled(row.Value, f.purged)
 }
 
-func (f *Fetched) joinAll(rows []Row) error {
+func (f *Fetched) joinAll(rows []replica.Row) error {
 	for _, row := range rows {
 		if err := f.join(row); err != nil {
 			return err
@@ -274,7 +274,7 @@ func (f *Fetched) joinAll(rows []Row) error {
 	return nil
 }
 
-func (f *Fetched) join(row Row) error {
+func (f *Fetched) join(row replica.Row) error {
 	key := rowKey{row.Table, string(row.Sort)}
 	have, ok := f.rows[key]
 	if ok && bytes.Equal(have.Value, row.Value) {
@@ -319,7 +319,7 @@ func (f *Fetched) More(ctx context.Context) bool {
 }
 
 // Joined decodes the joined row of a table at sort; ok is false if no replica had one.
-func Joined[T any](f *Fetched, t *Table[T], sort []byte) (v T, ok bool, err error) {
+func Joined[T any](f *Fetched, t *replica.Table[T], sort []byte) (v T, ok bool, err error) {
 	row, ok := f.rows[rowKey{t.ID(), string(sort)}]
 	if !ok {
 		return v, false, nil
@@ -329,7 +329,7 @@ func Joined[T any](f *Fetched, t *Table[T], sort []byte) (v T, ok bool, err erro
 }
 
 // JoinedAll decodes all joined rows of a table, ordered by sort key.
-func JoinedAll[T any](f *Fetched, t *Table[T]) (sorts [][]byte, values []T, err error) {
+func JoinedAll[T any](f *Fetched, t *replica.Table[T]) (sorts [][]byte, values []T, err error) {
 	for _, row := range f.ordered() {
 		if row.Table != t.ID() {
 			continue
@@ -343,8 +343,8 @@ func JoinedAll[T any](f *Fetched, t *Table[T]) (sorts [][]byte, values []T, err 
 	return sorts, values, nil
 }
 
-func (f *Fetched) ordered() []Row {
-	rows := make([]Row, 0, len(f.rows))
+func (f *Fetched) ordered() []replica.Row {
+	rows := make([]replica.Row, 0, len(f.rows))
 	for _, row := range f.rows {
 		rows = append(rows, row)
 	}
@@ -399,7 +399,7 @@ func (f *Fetched) agree() bool {
 }
 
 // lacking returns the joined rows that a reply lacks, or has in an older state.
-func (f *Fetched) lacking(have []Row) []Row {
+func (f *Fetched) lacking(have []replica.Row) []replica.Row {
 	same := 0
 	for _, row := range have {
 		if bytes.Equal(f.rows[rowKey{row.Table, string(row.Sort)}].Value, row.Value) {
@@ -413,7 +413,7 @@ func (f *Fetched) lacking(have []Row) []Row {
 	for _, row := range have {
 		got[rowKey{row.Table, string(row.Sort)}] = row.Value
 	}
-	var lacks []Row
+	var lacks []replica.Row
 	for _, row := range f.ordered() {
 		v, ok := got[rowKey{row.Table, string(row.Sort)}]
 		if (!ok || !bytes.Equal(v, row.Value)) && !f.settled(row) {
@@ -435,12 +435,12 @@ func (f *Fetched) pruned() *Fetched {
 
 // batch makes a row batch of the rows that a replica lacks. It adds the voted rows that they belong to, and
 // puts those last, so that their hooks see the others.
-func (f *Fetched) batch(lacks []Row) []Row {
-	isVoted := func(row Row) bool {
+func (f *Fetched) batch(lacks []replica.Row) []replica.Row {
+	isVoted := func(row replica.Row) bool {
 		s, err := f.tables.Registry().Schema(row.Table)
 		return err == nil && s.Voted()
 	}
-	rows := make([]Row, 0, len(lacks)+1)
+	rows := make([]replica.Row, 0, len(lacks)+1)
 	for _, row := range lacks {
 		if !isVoted(row) {
 			rows = append(rows, row)
@@ -469,7 +469,7 @@ func (f *Fetched) repair(ctx context.Context) {
 		}
 		t.env.Sometimes("read repair", true)
 		t.env.Count("table_repairs_total", 1)
-		req := &writeRequest{PK: f.pk, Items: [][]Row{f.batch(rows)}, Merge: true,
+		req := &writeRequest{PK: f.pk, Items: [][]replica.Row{f.batch(rows)}, Merge: true,
 			Plan: f.view.Plan()}
 		resp, err := methodWrite.Call(ctx, t.endpoint, reply.Node, req)
 		switch {

@@ -32,7 +32,7 @@ const (
 type finisher struct {
 	t    *Tables
 	job  *job.Job
-	seen map[string]Ballot // the promises of the last look
+	seen map[string]replica.Ballot // the promises of the last look
 }
 
 func newFinisher(t *Tables, jobs *job.Registry) *finisher {
@@ -44,9 +44,9 @@ func (f *finisher) pause() time.Duration {
 }
 
 func (f *finisher) pass(ctx context.Context) error {
-	now := map[string]Ballot{}
-	var stale []RowQuery
-	err := f.t.eachOpen(rowkey.Under(0, 0xffff), func(row RowQuery, a replica.Acceptor) bool {
+	now := map[string]replica.Ballot{}
+	var stale []replica.RowQuery
+	err := f.t.eachOpen(rowkey.Under(0, 0xffff), func(row replica.RowQuery, a replica.Acceptor) bool {
 		key := fmt.Sprintf("%d/%x/%x", row.Table, row.PK, row.Sort)
 		if f.seen[key] == a.Promised {
 			stale = append(stale, row)
@@ -64,20 +64,20 @@ func (f *finisher) pass(ctx context.Context) error {
 }
 
 // eachOpen calls f for this node's open rows in a key range, until it returns false.
-func (t *Tables) eachOpen(in rowkey.Range, f func(RowQuery, replica.Acceptor) bool) error {
+func (t *Tables) eachOpen(in rowkey.Range, f func(replica.RowQuery, replica.Acceptor) bool) error {
 	return t.store.View(func(r kv.Reader) error { return t.Registry().EachOpen(r, in, f) })
 }
 
 // Proposed calls f for the rows of a table that this node has accepted under conditions, and that may be
 // decided yet.
-func Proposed[T any](t *Tables, of *Table[T], f func(at Address, v T)) (failed error) {
-	err := t.eachOpen(rowkey.Under(0, 0xffff), func(row RowQuery, a replica.Acceptor) bool {
+func Proposed[T any](t *Tables, of *replica.Table[T], f func(at replica.Address, v T)) (failed error) {
+	err := t.eachOpen(rowkey.Under(0, 0xffff), func(row replica.RowQuery, a replica.Acceptor) bool {
 		if row.Table != of.ID() || a.Accepted == nil {
 			return true
 		}
 		var v T
 		if v, failed = of.Decode(a.Accepted.Rows[len(a.Accepted.Rows)-1].Value); failed == nil {
-			f(Address{PK: row.PK, Sort: row.Sort}, v)
+			f(replica.Address{PK: row.PK, Sort: row.Sort}, v)
 		}
 		return failed == nil
 	})
@@ -85,10 +85,10 @@ func Proposed[T any](t *Tables, of *Table[T], f func(at Address, v T)) (failed e
 }
 
 // settleRows has everything decided that is open for some rows.
-func (t *Tables) settleRows(ctx context.Context, rows []RowQuery, done func()) error {
+func (t *Tables) settleRows(ctx context.Context, rows []replica.RowQuery, done func()) error {
 	return rt.Each(ctx, t.env, "finish conditional write", finishTasks, len(rows),
 		func(ctx context.Context, i int) error {
-			ctx, cancel := t.env.WithTimeout(ctx, WriteTimeout)
+			ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
 			defer cancel()
 			d := &decider{Tables: t, row: rows[i], subject: "open row"}
 			f, err := d.settle(ctx)
@@ -115,13 +115,13 @@ var methodSettle = rpc.NewMethod[settleRequest, settleResponse]("table.settle", 
 var errManyOpen = errors.New("more conditional writes are open: ask again")
 
 func (t *Tables) handleSettle(ctx context.Context, _ rt.NodeID, req *settleRequest) (*settleResponse, error) {
-	var rows []RowQuery
+	var rows []replica.RowQuery
 	err := t.store.View(func(r kv.Reader) error {
 		if err := migration.AdmitSync(t.env, r, req.Source); err != nil {
 			return err
 		}
 		for _, in := range req.Ranges {
-			if err := t.Registry().EachOpen(r, in, func(row RowQuery, _ replica.Acceptor) bool {
+			if err := t.Registry().EachOpen(r, in, func(row replica.RowQuery, _ replica.Acceptor) bool {
 				rows = append(rows, row)
 				return len(rows) <= openMax
 			}); err != nil {

@@ -89,7 +89,7 @@ func (c *testCluster) run(d time.Duration) {
 // holds is the write that a node has in the cell, 0 if there is no row.
 func (c *testCluster) holds(n *testNode) (id byte) {
 	c.do(n, func(context.Context) {
-		err := n.tables.Local(markPK, func(r *Reader) error {
+		err := n.tables.Local(markPK, func(r *replica.Reader) error {
 			v, _, err := n.cells.Get(r, []byte("k"))
 			id = v.Write
 			return err
@@ -131,7 +131,7 @@ func (c *testCluster) comes(n *testNode, v cell, how writeRequest) (vote quorum.
 			c.t.Error(err)
 			return
 		}
-		how.PK, how.Items = markPK, [][]Row{{row}}
+		how.PK, how.Items = markPK, [][]replica.Row{{row}}
 		if how.Plan == (migration.Plan{}) {
 			how.Plan = c.view.Plan()
 		}
@@ -162,7 +162,7 @@ func (n *testNode) sync(ctx context.Context, with *testNode) error {
 
 // empty gives a node a new store in the place of a lost one.
 func (c *testCluster) empty(n *testNode) {
-	c.transact(n, func(tx *Tx) error {
+	c.transact(n, func(tx *replica.Tx) error {
 		kv.DeleteRange(tx.Records(), []byte{0}, []byte{0xff})
 		migration.Guard{Newest: 1, ReadFence: 1, Replacement: true}.Put(tx.Records())
 		return nil
@@ -419,7 +419,7 @@ func TestSurplusForgetsGCState(t *testing.T) {
 // missing ones for deleted.
 func TestGlobalCopyBringsNoGCState(t *testing.T) {
 	c := newTestCluster(t, 2, true)
-	a, b, p := c.nodes[0], c.nodes[1], layout.PrefixOf(GlobalPK())
+	a, b, p := c.nodes[0], c.nodes[1], layout.PrefixOf(replica.GlobalPK())
 	c.do(a, func(ctx context.Context) {
 		err := a.tables.AdoptGCStates(ctx, []replica.GCState{{Prefix: p, Closed: 9, Watermark: 9}}, true)
 		if err != nil {
@@ -448,7 +448,7 @@ func TestNewRowsReadNoGCState(t *testing.T) {
 	n := c.nodes[0]
 	closed := c.stamp()
 	c.mustCollect(n, closed)
-	looks := func(v cell, origin Origin) int {
+	looks := func(v cell, origin replica.Origin) int {
 		counted := &looking{Store: n.store}
 		c.do(n, func(ctx context.Context) {
 			rows := replica.NewStore(replica.StoreConfig{Env: n.env, KV: counted, Clock: n.tables.clock,
@@ -457,7 +457,7 @@ func TestNewRowsReadNoGCState(t *testing.T) {
 			if err = errors.Join(err, n.tables.Prepare(ctx), rows.Prepare(ctx)); err != nil {
 				t.Error(err)
 			}
-			_, err = rows.Merge(ctx, Batch{PK: markPK, Items: [][]Row{{row}}, Origin: origin,
+			_, err = rows.Merge(ctx, replica.Batch{PK: markPK, Items: [][]replica.Row{{row}}, Origin: origin,
 				StampMax: hlc.StampMax})
 			if err != nil && !errors.Is(err, errUndo) {
 				t.Error(err)
@@ -465,10 +465,10 @@ func TestNewRowsReadNoGCState(t *testing.T) {
 		})
 		return counted.looks
 	}
-	if got := looks(cell{closed + 1, 1}, Coordinator); got != 0 {
+	if got := looks(cell{closed + 1, 1}, replica.Coordinator); got != 0 {
 		t.Errorf("a new row: %d looks", got)
 	}
-	for _, origin := range []Origin{Coordinator, WriteBack} {
+	for _, origin := range []replica.Origin{replica.Coordinator, replica.WriteBack} {
 		if got := looks(cell{closed - 1, 1}, origin); got != 1 {
 			t.Errorf("an old row, origin %d: %d looks", origin, got)
 		}
@@ -526,8 +526,8 @@ func BenchmarkApply(b *testing.B) {
 					b.Error(err)
 				}
 				for b.Loop() {
-					err := n.tables.Change(ctx, func(rows func([]byte) *Tx) error {
-						if _, err := rows(markPK).Offer(AntiEntropy, []Row{row}); err != nil {
+					err := n.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+						if _, err := rows(markPK).Offer(replica.AntiEntropy, []replica.Row{row}); err != nil {
 							return err
 						}
 						return errUndo

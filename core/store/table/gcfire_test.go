@@ -16,6 +16,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 )
 
 // fire is a cell that is written, deleted and collected in random order. Meanwhile a replica misses each
@@ -120,7 +121,7 @@ func (f *fire) collects() {
 	if f.stage = (f.stage + 1) % 3; err != nil {
 		f.stage = 0
 	}
-	f.run(WriteTimeout)
+	f.run(replica.WriteTimeout)
 }
 
 // loses gives a node an empty store, or one as it was once, in the place of its own.
@@ -145,7 +146,7 @@ func (f *fire) loses() {
 	})
 	f.lost = n
 	f.say("%s loses its store, set back: %v", n.name, image != nil)
-	f.run(WriteTimeout)
+	f.run(replica.WriteTimeout)
 }
 
 // returns has the lost store in sync again; if there is none, it keeps an image of a store.

@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/sched"
 )
@@ -76,9 +77,9 @@ func (c *change) put(v migration.View, name string) (err error) {
 	c.view = v
 	n := c.nodes[0]
 	c.do(n, func(ctx context.Context) {
-		item := Item{Voted: func(s hlc.Stamp) ([]Row, error) {
+		item := Item{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
 			row, err := n.marks.Row([]byte(name), mark{Stamp: uint64(s)})
-			return []Row{row}, err
+			return []replica.Row{row}, err
 		}}
 		ctx, cancel := n.env.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
@@ -101,7 +102,7 @@ func (c *change) take(from int) (err error) {
 func (c *change) has(name string) (has bool) {
 	n := c.nodes[2]
 	c.do(n, func(context.Context) {
-		err := n.tables.Local(markPK, func(r *Reader) (err error) {
+		err := n.tables.Local(markPK, func(r *replica.Reader) (err error) {
 			_, has, err = n.marks.Get(r, []byte(name))
 			return err
 		})

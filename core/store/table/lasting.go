@@ -16,7 +16,7 @@ import (
 // write, and reads again. If durable is false, the caller must write them to a quorum before it acknowledges.
 //
 // Source: DESIGN.md, "Lasting proposals".
-func (t *Tables) WriteLasting(ctx context.Context, c Conditional) (head Head, durable bool, err error) {
+func (t *Tables) WriteLasting(ctx context.Context, c Conditional) (head replica.Head, durable bool, err error) {
 	return t.writeIf(ctx, c, true)
 }
 

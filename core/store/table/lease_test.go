@@ -12,6 +12,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/kv"
 	"granary/core/store/table/merkle"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -28,8 +29,8 @@ func (c *testCluster) revoke(n *testNode, sort string) {
 	c.do(n, func(ctx context.Context) {
 		row, err := n.lists.Row([]byte(sort), mark{Stamp: 2, Dead: true})
 		if err == nil {
-			_, err = n.tables.WriteOne(ctx, Write{Subject: "row", PK: GlobalPK(), Global: true,
-				Items: []Item{{With: []Row{row}}}})
+			_, err = n.tables.WriteOne(ctx, Write{Subject: "row", PK: replica.GlobalPK(), Global: true,
+				Items: []Item{{With: []replica.Row{row}}}})
 		}
 		if err != nil {
 			c.t.Error(err)
@@ -60,7 +61,7 @@ func TestHeartbeatCoversAllRows(t *testing.T) {
 	for i := range 300 {
 		rows[fmt.Sprint("key ", i)] = mark{Stamp: 1}
 	}
-	c.have(n, n.lists, GlobalPK(), rows)
+	c.have(n, n.lists, replica.GlobalPK(), rows)
 	err := n.store.View(func(r kv.Reader) error {
 		scope, want := n.tables.Digests(r), merkle.Digest{}
 		for _, at := range n.tables.GlobalRanges() {
@@ -83,7 +84,7 @@ func TestRevocationIsBounded(t *testing.T) {
 	for _, mutant := range sched.Variants("global lease: endless") {
 		c := newTestCluster(t, 2, true, mutant)
 		for _, n := range c.nodes {
-			c.have(n, n.lists, GlobalPK(), marks{"key": {Stamp: 1}})
+			c.have(n, n.lists, replica.GlobalPK(), marks{"key": {Stamp: 1}})
 		}
 		c.warm()
 		cut, other := c.nodes[0], c.nodes[1]
@@ -96,7 +97,7 @@ func TestRevocationIsBounded(t *testing.T) {
 			if err != nil && !errors.Is(err, quorum.ErrUnavailable) {
 				t.Errorf("refused with %v, want unavailable", err)
 			}
-			return err == nil && !c.local(cut, cut.lists, GlobalPK())["key"].Dead
+			return err == nil && !c.local(cut, cut.lists, replica.GlobalPK())["key"].Dead
 		}
 		if !acts() {
 			t.Error("it refuses at once")

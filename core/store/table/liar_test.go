@@ -18,41 +18,41 @@ import (
 // ways are those in which a member can bring rows and ballots to another one. lies has the rows.
 var ways = []struct {
 	name string
-	send func(ctx context.Context, liar, to *testNode, lies []Row, at hlc.Stamp) error
+	send func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error
 }{
-	{"write", func(ctx context.Context, liar, to *testNode, lies []Row, at hlc.Stamp) error {
-		return liar.writesTo(ctx, to, writeRequest{Items: [][]Row{lies}, Over: at})
+	{"write", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, Over: at})
 	}},
-	{"write of two items", func(ctx context.Context, liar, to *testNode, lies []Row, at hlc.Stamp) error {
-		return liar.writesTo(ctx, to, writeRequest{Items: [][]Row{lies[:1], lies[1:]}, Over: at})
+	{"write of two items", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies[:1], lies[1:]}, Over: at})
 	}},
-	{"read repair", func(ctx context.Context, liar, to *testNode, lies []Row, _ hlc.Stamp) error {
-		return liar.writesTo(ctx, to, writeRequest{Items: [][]Row{lies}, Merge: true})
+	{"read repair", func(ctx context.Context, liar, to *testNode, lies []replica.Row, _ hlc.Stamp) error {
+		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, Merge: true})
 	}},
-	{"write-back", func(ctx context.Context, liar, to *testNode, lies []Row, at hlc.Stamp) error {
-		return liar.writesTo(ctx, to, writeRequest{Items: [][]Row{lies}, Back: true, Over: at})
+	{"write-back", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, Back: true, Over: at})
 	}},
-	{"anti-entropy", func(ctx context.Context, liar, to *testNode, _ []Row, _ hlc.Stamp) error {
+	{"anti-entropy", func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
 		return to.sync(ctx, liar)
 	}},
-	{"offer", func(ctx context.Context, liar, to *testNode, _ []Row, _ hlc.Stamp) error {
+	{"offer", func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
 		return liar.sync(ctx, to)
 	}},
-	{"copy", func(ctx context.Context, liar, to *testNode, _ []Row, _ hlc.Stamp) error {
+	{"copy", func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
 		_, err := to.tables.TakeOver(ctx, liar.env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
 			migration.Source{}, func(context.Context, int) error { return nil })
 		return err
 	}},
-	{"prepare", func(ctx context.Context, liar, to *testNode, _ []Row, at hlc.Stamp) error {
-		return liar.asks(ctx, to, replica.Ask{Phase: replica.Prepare, Ballot: Ballot{Stamp: at}})
+	{"prepare", func(ctx context.Context, liar, to *testNode, _ []replica.Row, at hlc.Stamp) error {
+		return liar.asks(ctx, to, replica.Ask{Phase: replica.Prepare, Ballot: replica.Ballot{Stamp: at}})
 	}},
-	{"accept", func(ctx context.Context, liar, to *testNode, lies []Row, at hlc.Stamp) error {
-		return liar.asks(ctx, to, replica.Ask{Phase: replica.Accept, Ballot: Ballot{Stamp: 1}, Finish: true,
-			Over: at, Proposal: &replica.Proposal{Head: Head{}.Next(1, [16]byte{9}), Rows: lies[1:]}})
+	{"accept", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+		return liar.asks(ctx, to, replica.Ask{Phase: replica.Accept, Ballot: replica.Ballot{Stamp: 1}, Finish: true,
+			Over: at, Proposal: &replica.Proposal{Head: replica.Head{}.Next(1, [16]byte{9}), Rows: lies[1:]}})
 	}},
-	{"learn", func(ctx context.Context, liar, to *testNode, lies []Row, at hlc.Stamp) error {
-		return liar.asks(ctx, to, replica.Ask{Phase: replica.Learn, Ballot: Ballot{Stamp: at},
-			Proposal: &replica.Proposal{Head: Head{Stamp: at}, Rows: lies[1:]}})
+	{"learn", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+		return liar.asks(ctx, to, replica.Ask{Phase: replica.Learn, Ballot: replica.Ballot{Stamp: at},
+			Proposal: &replica.Proposal{Head: replica.Head{Stamp: at}, Rows: lies[1:]}})
 	}},
 }
 
@@ -83,15 +83,15 @@ func TestLiarBlocksNoKey(t *testing.T) {
 	}
 }
 
-func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []Row, hlc.Stamp) error,
+func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []replica.Row, hlc.Stamp) error,
 	stamp func(*hlc.Clock) hlc.Stamp) {
 	c := newTestCluster(t, 0, false)
 	c.warm()
 	a, b, liar := c.nodes[0], c.nodes[1], c.nodes[2]
 	at := stamp(a.tables.clock)
 	taken := at <= a.tables.clock.Horizon()
-	lie, lock := cell{at, 66}, lock{Head: Head{Stamp: at}, Holder: 66, Decided: Ballot{Stamp: at}}
-	c.transact(liar, func(tx *Tx) error {
+	lie, lock := cell{at, 66}, lock{Head: replica.Head{Stamp: at}, Holder: 66, Decided: replica.Ballot{Stamp: at}}
+	c.transact(liar, func(tx *replica.Tx) error {
 		return errors.Join(liar.cells.Merge(tx, []byte("k"), lie), liar.locks.Merge(tx, lockRow.Sort, lock))
 	})
 	cells, err := liar.cells.Row([]byte("k"), lie)
@@ -101,7 +101,7 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []R
 	}
 	for _, n := range []*testNode{a, b} {
 		c.do(liar, func(ctx context.Context) {
-			if err := send(ctx, liar, n, []Row{cells, locks}, at); err != nil && taken {
+			if err := send(ctx, liar, n, []replica.Row{cells, locks}, at); err != nil && taken {
 				t.Errorf("a row that can be exceeded was refused: %v", err)
 			}
 		})
@@ -171,7 +171,7 @@ func TestRowFromTheFutureWaits(t *testing.T) {
 	c := newTestCluster(t, 0, false)
 	a, ahead := c.nodes[0], c.nodes[2]
 	early := cell{a.tables.clock.Horizon().Add(time.Minute), 7}
-	c.transact(ahead, func(tx *Tx) error {
+	c.transact(ahead, func(tx *replica.Tx) error {
 		return errors.Join(ahead.cells.Merge(tx, []byte("a"), early),
 			ahead.cells.Merge(tx, []byte("b"), cell{c.stamp(), 8}))
 	})
@@ -184,7 +184,7 @@ func TestRowFromTheFutureWaits(t *testing.T) {
 				t.Errorf("sync: %v, want %v", err, want.err)
 			}
 		})
-		c.transact(a, func(tx *Tx) error {
+		c.transact(a, func(tx *replica.Tx) error {
 			first, _, err := a.cells.Get(&tx.Reader, []byte("a"))
 			second, _, failed := a.cells.Get(&tx.Reader, []byte("b"))
 			if first.Write != want.a || second.Write != want.b {

@@ -96,7 +96,7 @@ func (r *ListResult[T]) CutDiverged() bool {
 // Errors: *quorum.Error, ErrMalformedRow.
 // Cost: one round if the replicas agree. Another one if a replica missed the deletion of a group's first live
 // row, or if thousands of tombstones come before a live row.
-func ListRows[T any](ctx context.Context, t *Tables, tab *Table[T], q ListRequest) (ListResult[T], error) {
+func ListRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q ListRequest) (ListResult[T], error) {
 	return listRows(ctx, t, tab, q, false, tab.Decode)
 }
 
@@ -108,7 +108,7 @@ func ListAs[V any](ctx context.Context, t *Tables, tab replica.Schema, q ListReq
 
 // ScanRows is ListRows for every row of the range, without folding. It ignores Def.Live and Def.Skip. Rows
 // are projected as for a listing.
-func ScanRows[T any](ctx context.Context, t *Tables, tab *Table[T], q ListRequest) (ListResult[T], error) {
+func ScanRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q ListRequest) (ListResult[T], error) {
 	q.Delimiter = nil
 	return listRows(ctx, t, tab, q, true, tab.Decode)
 }
@@ -117,7 +117,7 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 	decode func([]byte) (T, error)) (ListResult[T], error) {
 	id, _, _ := tab.Describe()
 	l := newListing(tab, q, all)
-	ctx, cancel := t.env.WithTimeout(ctx, ReadTimeout)
+	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	req := pageRequest{Table: id, PK: q.PK, All: all}
 	for req.Asks = l.asks(); req.Asks != nil; req.Asks = l.asks() {
@@ -174,11 +174,11 @@ func (t *Tables) askPages(ctx context.Context, req *pageRequest, subject string)
 	view := func() (migration.View, error) { return t.topology.View(layout.PrefixOf(req.PK)) }
 	err = t.planned(ctx, view, func(v migration.View) (fails []quorum.Failure, err error) {
 		req.Plan = v.Plan()
-		var open map[string]RowQuery
+		var open map[string]replica.RowQuery
 		answers, open, fails, err = t.askPagesOf(ctx, v, *req, subject)
 		if err == nil && len(open) > 0 && ConsistencyOf(ctx) != Eventual {
 			t.env.Sometimes("a listing had conditional writes finished", true)
-			rows := make([]RowQuery, 0, len(open))
+			rows := make([]replica.RowQuery, 0, len(open))
 			for _, key := range slices.Sorted(maps.Keys(open)) {
 				rows = append(rows, open[key])
 			}
@@ -192,8 +192,8 @@ func (t *Tables) askPages(ctx context.Context, req *pageRequest, subject string)
 }
 
 func (t *Tables) askPagesOf(ctx context.Context, view migration.View, req pageRequest, subject string) (
-	answers [][]answer, open map[string]RowQuery, fails []quorum.Failure, err error) {
-	open = map[string]RowQuery{}
+	answers [][]answer, open map[string]replica.RowQuery, fails []quorum.Failure, err error) {
+	open = map[string]replica.RowQuery{}
 	set, first, hedgeDelay := view.ReadSet(), 0, time.Duration(0)
 	nodes := t.topology.Nearest(set.Nodes)
 	switch ConsistencyOf(ctx) {
@@ -204,7 +204,7 @@ func (t *Tables) askPagesOf(ctx context.Context, view migration.View, req pageRe
 	default:
 		set.Write = set.Read
 	}
-	round := quorum.Start(t.quorum, nodes, first, ReadTimeout,
+	round := quorum.Start(t.quorum, nodes, first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*pageResponse, error) {
 			return methodPage.Call(ctx, t.endpoint, to, &req)
 		})
@@ -241,10 +241,10 @@ func (r *pageResponse) size() (n int) {
 // open unpacks the answers to asks. The first answer must have examined at least one row.
 func (r *pageResponse) open(asks []pageAsk) ([]answer, error) {
 	if len(r.Answers) != len(asks) {
-		return nil, fmt.Errorf("%d answers to %d ranges: %w", len(r.Answers), len(asks), ErrMalformedRow)
+		return nil, fmt.Errorf("%d answers to %d ranges: %w", len(r.Answers), len(asks), replica.ErrMalformedRow)
 	}
 	if a := &r.Answers[0]; !a.Whole && a.End == nil && a.Count == 0 {
-		return nil, fmt.Errorf("nothing examined: %w", ErrMalformedRow)
+		return nil, fmt.Errorf("nothing examined: %w", replica.ErrMalformedRow)
 	}
 	answers := make([]answer, len(asks))
 	for i := range asks {

@@ -12,6 +12,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )
 
@@ -38,8 +39,8 @@ type storedRow struct {
 
 var markPK = []byte("p")
 
-func markDef() Def[mark] {
-	return Def[mark]{ID: 200, Name: "mark", Kind: kindMark, Version: 1, PKLen: 1, Join: mark.Join,
+func markDef() replica.Def[mark] {
+	return replica.Def[mark]{ID: 200, Name: "mark", Kind: kindMark, Version: 1, PKLen: 1, Join: mark.Join,
 		Live:    func(m mark) bool { return !m.Dead },
 		Data:    func(m mark) bool { return m.Pad != nil },
 		Project: func(m mark) mark { m.Pad = nil; return m }}
@@ -93,7 +94,7 @@ func (r heapReader) Ascend(start, end []byte, f func(k, v []byte) bool) {
 	}
 }
 
-func (m marks) store(t testing.TB, tab *Table[mark]) *heap {
+func (m marks) store(t testing.TB, tab *replica.Table[mark]) *heap {
 	h := &heap{}
 	prefix := layout.PrefixOf(markPK)
 	for _, k := range m.keys() {
@@ -113,7 +114,7 @@ func (m marks) store(t testing.TB, tab *Table[mark]) *heap {
 
 // run lists one page from stores. pick names those that answer a round. With hasty, answers may stop long
 // before they have to.
-func run(t testing.TB, tab *Table[mark], stores []*heap, l *listing, max pageLimits, pick func() []int,
+func run(t testing.TB, tab *replica.Table[mark], stores []*heap, l *listing, max pageLimits, pick func() []int,
 	hasty *rand.Rand) ListResult[mark] {
 	t.Helper()
 	for asks := l.asks(); asks != nil; asks = l.asks() {
@@ -152,7 +153,7 @@ func run(t testing.TB, tab *Table[mark], stores []*heap, l *listing, max pageLim
 }
 
 // twin lists everything at once from the join of all replicas.
-func twin(m marks, q ListRequest, def Def[mark]) (items []string) {
+func twin(m marks, q ListRequest, def replica.Def[mark]) (items []string) {
 	for _, k := range m.keys() {
 		start, ok := q.From.start()
 		above := q.End != nil && k >= string(q.End)
@@ -193,8 +194,8 @@ func show(page ListResult[mark]) (items []string) {
 
 // world is a random case.
 type world struct {
-	def      Def[mark]
-	tab      *Table[mark]
+	def      replica.Def[mark]
+	tab      *replica.Table[mark]
 	replicas []marks
 	q        ListRequest
 	dead     int
@@ -229,7 +230,7 @@ func randomWorld(r *rand.Rand, replicas int) *world {
 			return nil
 		}
 	}
-	w := &world{def: def, tab: Register(&Registry{}, def), dead: choose(r, 1, 2, 3, 5, 1000)}
+	w := &world{def: def, tab: replica.Register(&replica.Registry{}, def), dead: choose(r, 1, 2, 3, 5, 1000)}
 	w.max = pageLimits{bytes: choose(r, 1, 30, 100, 1<<20), view: choose(r, 1, 2, 5, 1000)}
 	w.q = ListRequest{PK: markPK, Max: choose(r, 1, 2, 3, 5, 1000),
 		Prefix:    []byte(choose(r, "", "", "a", "a/", "/", "b\xff")),
@@ -402,7 +403,7 @@ func TestConvergedReplicasListInOneRound(t *testing.T) {
 
 // Each replica has a live row in a/ that is deleted at the other. One more round resolves the group.
 func TestWitnessesThatContradictEachOther(t *testing.T) {
-	w := &world{def: markDef(), tab: Register(&Registry{}, markDef()), dead: 100,
+	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: 100,
 		max: pageLimits{1 << 20, 1000},
 		q:   ListRequest{Delimiter: []byte("/"), Max: 10}}
 	w.replicas = []marks{
@@ -427,7 +428,7 @@ func TestWitnessesThatContradictEachOther(t *testing.T) {
 // More unresolved groups than one batch asks about.
 func TestManyUnresolvedGroups(t *testing.T) {
 	const groups = 2*pageAsksMax + 50
-	w := &world{def: markDef(), tab: Register(&Registry{}, markDef()), dead: 100,
+	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: 100,
 		max: pageLimits{1 << 20, 1000},
 		q:   ListRequest{Delimiter: []byte("/"), Max: 1000}, replicas: []marks{{}, {}}}
 	for i := range groups {
@@ -446,7 +447,7 @@ func TestManyUnresolvedGroups(t *testing.T) {
 
 // Thousands of dead rows cost rounds that cover more and more, and the page still has an item.
 func TestDeadFlood(t *testing.T) {
-	w := &world{def: markDef(), tab: Register(&Registry{}, markDef()), dead: pageDeadMax,
+	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: pageDeadMax,
 		max: pageLimits{pageBytesMax, pageViewMax},
 		q:   ListRequest{Max: 10}, replicas: []marks{{}, {}}}
 	for i := range 25_000 {
@@ -462,7 +463,7 @@ func TestDeadFlood(t *testing.T) {
 
 // A scan returns every row, dead ones too, and names those that differ.
 func TestScanShowsAll(t *testing.T) {
-	tab := Register(&Registry{}, markDef())
+	tab := replica.Register(&replica.Registry{}, markDef())
 	a := marks{"x": {Stamp: 1}, "y": {Stamp: 2, Dead: true}, "z": {Stamp: 1}}
 	b := marks{"x": {Stamp: 1}, "y": {Stamp: 1}}
 	stores := []*heap{a.store(t, tab), b.store(t, tab)}

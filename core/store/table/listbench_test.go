@@ -28,12 +28,12 @@ type winner struct {
 }
 
 // listedFields are those that a listing shows.
-var listedFields = []Field{{Key: 1, In: []Field{{Key: 1}, {Key: 2}, {Key: 3}, {Key: 4}, {Key: 5}}}}
+var listedFields = []replica.Field{{Key: 1, In: []replica.Field{{Key: 1}, {Key: 2}, {Key: 3}, {Key: 4}, {Key: 5}}}}
 
 var kindTestObject = codec.Register(0xf2, 1, "test object")
 
-func objectDef() Def[object] {
-	return Def[object]{ID: 201, Name: "test object", Kind: kindTestObject, Version: 1, PKLen: 1,
+func objectDef() replica.Def[object] {
+	return replica.Def[object]{ID: 201, Name: "test object", Kind: kindTestObject, Version: 1, PKLen: 1,
 		Join: func(a, b object) object {
 			if a.Winner.Stamp < b.Winner.Stamp {
 				return b
@@ -84,7 +84,7 @@ func BenchmarkPage(b *testing.B) {
 		if kind == "glance" {
 			def.Summary = summary
 		}
-		tab := Register(&Registry{}, def)
+		tab := replica.Register(&replica.Registry{}, def)
 		l := newListing(tab, ListRequest{Delimiter: []byte("\x00")}, false)
 		asks := l.asks()
 		req := &pageRequest{Table: 201, PK: markPK, Asks: asks}
@@ -132,7 +132,7 @@ func BenchmarkPage(b *testing.B) {
 
 // A page of 1,000 prefixes, each of five rows.
 func BenchmarkFoldedPage(b *testing.B) {
-	tab := Register(&Registry{}, markDef())
+	tab := replica.Register(&replica.Registry{}, markDef())
 	m := marks{}
 	for i := range 6_000 {
 		m[fmt.Sprintf("dir%05d/file%d", i/5, i%5)] = mark{Stamp: 1}

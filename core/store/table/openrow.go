@@ -11,7 +11,7 @@ import (
 )
 
 // state returns what the joined row says about conditional writes.
-func (f *Fetched) state(row RowQuery) (replica.State, error) {
+func (f *Fetched) state(row replica.RowQuery) (replica.State, error) {
 	schema, err := f.tables.Registry().Schema(row.Table)
 	if err != nil {
 		return replica.State{}, err
@@ -20,14 +20,14 @@ func (f *Fetched) state(row RowQuery) (replica.State, error) {
 }
 
 // joinDecided joins a proposal that was decided at a ballot.
-func (f *Fetched) joinDecided(row RowQuery, p *replica.Proposal, b Ballot) error {
+func (f *Fetched) joinDecided(row replica.RowQuery, p *replica.Proposal, b replica.Ballot) error {
 	schema, err := f.tables.Registry().Schema(row.Table)
 	if err != nil {
 		return err
 	}
-	rows := append([]Row(nil), p.Rows...)
+	rows := append([]replica.Row(nil), p.Rows...)
 	if len(rows) == 0 {
-		return ErrMalformedRow
+		return replica.ErrMalformedRow
 	}
 	last := &rows[len(rows)-1]
 	if last.Value, err = schema.Decide(last.Value, b); err != nil {
@@ -38,7 +38,7 @@ func (f *Fetched) joinDecided(row RowQuery, p *replica.Proposal, b Ballot) error
 
 // open judges the proposals that the replies show, but for one that is dead. decided is the one that was
 // decided, if the replies prove it. sure is false if one may have been decided without a proof.
-func (f *Fetched) open(row RowQuery, dead Head) (decided *replica.Proposal, sure bool, err error) {
+func (f *Fetched) open(row replica.RowQuery, dead replica.Head) (decided *replica.Proposal, sure bool, err error) {
 	now, err := f.state(row)
 	if err != nil {
 		return nil, false, err
@@ -77,9 +77,9 @@ func (f *Fetched) open(row RowQuery, dead Head) (decided *replica.Proposal, sure
 
 // resolve makes sure that a read returns what was decided. If the replies do not tell, it asks for another
 // one, and at last has the row decided.
-func (t *Tables) resolve(ctx context.Context, f *Fetched, row RowQuery) (*Fetched, error) {
+func (t *Tables) resolve(ctx context.Context, f *Fetched, row replica.RowQuery) (*Fetched, error) {
 	for {
-		p, sure, err := f.open(row, Head{})
+		p, sure, err := f.open(row, replica.Head{})
 		switch {
 		case err != nil:
 			f.round.Close()
@@ -112,7 +112,7 @@ func (f *Fetched) hasReplyOf(node rt.NodeID) bool {
 
 // conclusive reports whether the replies are as good as those of a monotonic read: nothing is open, and a
 // write quorum holds the state.
-func (f *Fetched) conclusive(row RowQuery, dead Head) bool {
+func (f *Fetched) conclusive(row replica.RowQuery, dead replica.Head) bool {
 	p, sure, err := f.open(row, dead)
 	if p != nil || !sure || err != nil {
 		return false

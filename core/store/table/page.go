@@ -34,7 +34,7 @@ const (
 
 // pageRequest asks a replica for rows of one partition key, in several ranges.
 type pageRequest struct {
-	Table ID             `cbor:"1,keyasint"`
+	Table replica.ID     `cbor:"1,keyasint"`
 	PK    []byte         `cbor:"2,keyasint"`
 	All   bool           `cbor:"3,keyasint,omitempty"` // every row counts as live, and none is skipped
 	Asks  []pageAsk      `cbor:"4,keyasint"`
@@ -58,7 +58,7 @@ type pageResponse struct {
 	// Purged is the purge mark: tombstones up to it may be gone.
 	Purged hlc.Stamp `cbor:"2,keyasint,omitempty"`
 	// Open are the rows of the ranges about which something is being decided, up to openMax.
-	Open []RowQuery `cbor:"3,keyasint,omitempty"`
+	Open []replica.RowQuery `cbor:"3,keyasint,omitempty"`
 }
 
 // pageAnswer has the rows of one range, in order. Whole says that the range was examined to its end. Else End
@@ -110,14 +110,14 @@ func (t *Tables) handlePage(ctx context.Context, _ rt.NodeID, req *pageRequest) 
 }
 
 // openOf returns the open rows in the ranges of a request.
-func (t *Tables) openOf(s replica.Schema, req *pageRequest) (all []RowQuery, err error) {
+func (t *Tables) openOf(s replica.Schema, req *pageRequest) (all []replica.RowQuery, err error) {
 	if !s.Conditional() {
 		return nil, nil
 	}
 	err = t.store.View(func(r kv.Reader) error {
 		for _, ask := range req.Asks {
 			lo, hi := replica.NewReader(r, req.PK).Bounds(req.Table, ask.Start, ask.End)
-			err := t.Registry().EachOpen(r, rowkey.Range{Lo: lo, Hi: hi}, func(row RowQuery,
+			err := t.Registry().EachOpen(r, rowkey.Range{Lo: lo, Hi: hi}, func(row replica.RowQuery,
 				a replica.Acceptor) bool {
 				if a.Accepted != nil {
 					all = append(all, row)
@@ -142,7 +142,7 @@ func answerPage(ctx context.Context, view viewer, s replica.Schema, req *pageReq
 	*pageResponse, error) {
 	if _, name, n := s.Describe(); len(req.PK) != n || len(req.Asks) > pageAsksMax {
 		return nil, fmt.Errorf("table %s: page of partition key %x, %d ranges: %w",
-			name, req.PK, len(req.Asks), ErrMalformedRow)
+			name, req.PK, len(req.Asks), replica.ErrMalformedRow)
 	}
 	resp := &pageResponse{Answers: make([]pageAnswer, len(req.Asks))}
 	left := max.bytes
@@ -260,7 +260,7 @@ func (p *pageScan) skip(k, to []byte) bool {
 	sort := k[p.head:]
 	if bytes.Compare(to, sort) <= 0 {
 		_, name, _ := p.schema.Describe()
-		p.err = fmt.Errorf("table %s: skip from %x back to %x: %w", name, sort, to, ErrMalformedRow)
+		p.err = fmt.Errorf("table %s: skip from %x back to %x: %w", name, sort, to, replica.ErrMalformedRow)
 		return false
 	}
 	if p.examined(sort, false) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"granary/core/lib/codec"
+	"granary/core/store/table/replica"
 )
 
 func TestResumeIsStrict(t *testing.T) {
@@ -68,7 +69,7 @@ func FuzzUnpack(f *testing.F) {
 
 // A row that fails its checksum is an error, never an absent row.
 func TestDamagedRowFailsThePage(t *testing.T) {
-	tab := Register(&Registry{}, markDef())
+	tab := replica.Register(&replica.Registry{}, markDef())
 	h := marks{"a": {Stamp: 1}, "b": {Stamp: 1}}.store(t, tab)
 	h.values[1][5] ^= 1
 	asks := []pageAsk{{Live: 10, Dead: 10}}
@@ -103,7 +104,7 @@ func TestAnswersAreChecked(t *testing.T) {
 		"rest":            {{Rows: row("b").Rows, Whole: true}},
 		"huge count":      {{Count: 1 << 60, Whole: true}},
 	} {
-		if _, err := (&pageResponse{Answers: answers}).open(ask); !errors.Is(err, ErrMalformedRow) {
+		if _, err := (&pageResponse{Answers: answers}).open(ask); !errors.Is(err, replica.ErrMalformedRow) {
 			t.Errorf("%s: %v, want ErrMalformedRow", name, err)
 		}
 	}
@@ -116,7 +117,7 @@ func TestAnswersAreChecked(t *testing.T) {
 func TestPageBytesAreBounded(t *testing.T) {
 	def := markDef()
 	def.Project = nil
-	tab := Register(&Registry{}, def)
+	tab := replica.Register(&replica.Registry{}, def)
 	m := marks{}
 	for i := range 100 {
 		m[fmt.Sprintf("%03d", i)] = mark{Stamp: 1, Pad: make([]byte, 1000)}

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"granary/core/lib/hlc"
+	"granary/core/store/table/replica"
 )
 
 // packMax is the most bytes that packing adds to a row.
@@ -39,7 +40,7 @@ func pack(dst, sort, row []byte, live bool) []byte {
 // Errors: ErrMalformedRow.
 func unpack(packed []byte, count int) ([]pageRow, error) {
 	if count < 0 || count > len(packed)/2 {
-		return nil, fmt.Errorf("page of %d rows in %d bytes: %w", count, len(packed), ErrMalformedRow)
+		return nil, fmt.Errorf("page of %d rows in %d bytes: %w", count, len(packed), replica.ErrMalformedRow)
 	}
 	rows := make([]pageRow, count)
 	rest := packed
@@ -53,11 +54,11 @@ func unpack(packed []byte, count int) ([]pageRow, error) {
 		r.live = n&1 == 1
 		if !ok || i > 0 && bytes.Compare(rows[i-1].sort, r.sort) >= 0 {
 			at := len(packed) - len(rest)
-			return nil, fmt.Errorf("page row %d of %d, at byte %d: %w", i, count, at, ErrMalformedRow)
+			return nil, fmt.Errorf("page row %d of %d, at byte %d: %w", i, count, at, replica.ErrMalformedRow)
 		}
 	}
 	if len(rest) > 0 {
-		return nil, fmt.Errorf("page of %d rows: %d bytes left over: %w", count, len(rest), ErrMalformedRow)
+		return nil, fmt.Errorf("page of %d rows: %d bytes left over: %w", count, len(rest), replica.ErrMalformedRow)
 	}
 	return rows, nil
 }
@@ -100,7 +101,7 @@ func (a pageAnswer) open(ask pageAsk) (answer, error) {
 	}
 	if !ok {
 		return answer{}, fmt.Errorf("page of %d rows up to %x is not inside [%x, %x): %w",
-			len(rows), out.end, ask.Start, ask.End, ErrMalformedRow)
+			len(rows), out.end, ask.Start, ask.End, replica.ErrMalformedRow)
 	}
 	return out, nil
 }

@@ -10,6 +10,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/store/table/gc"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -43,7 +44,7 @@ func TestOfferedTombstonesGoTogether(t *testing.T) {
 	a, b := c.nodes[0], c.nodes[1]
 	deleted := c.stamp()
 	for _, n := range c.nodes {
-		c.transact(n, func(tx *Tx) (err error) {
+		c.transact(n, func(tx *replica.Tx) (err error) {
 			for i := range markers {
 				sort := []byte{byte(i >> 8), byte(i)}
 				err = errors.Join(err, n.cells.Merge(tx, sort, cell{deleted, wiped}))
@@ -62,7 +63,7 @@ func TestOfferedTombstonesGoTogether(t *testing.T) {
 	b.tables.store = commits
 	c.compare(b, a)
 	c.do(b, func(context.Context) {
-		err := b.tables.Local(markPK, func(r *Reader) error {
+		err := b.tables.Local(markPK, func(r *replica.Reader) error {
 			if left := len(b.cells.Sorts(r, nil, nil)); left > 0 || commits.n > 3 {
 				t.Errorf("%d transactions, and %d of %d markers are left", commits.n, left, markers)
 			}
@@ -149,7 +150,7 @@ func TestAnswersOfTwoTimes(t *testing.T) {
 		c.put(b, deleted)
 		c.put(c.nodes[2], deleted)
 		c.run(2 * testKeep)
-		read := &Fetched{tables: a.tables, rows: map[rowKey]Row{}}
+		read := &Fetched{tables: a.tables, rows: map[rowKey]replica.Row{}}
 		answers := func(n *testNode) {
 			c.do(n, func(ctx context.Context) {
 				resp, err := n.tables.handleFetch(ctx, a.env.Self(),
@@ -181,7 +182,7 @@ func TestAnswersOfTwoTimes(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		c.run(ReadTimeout)
+		c.run(replica.ReadTimeout)
 		answers(b)
 		got, _, err := Joined(read, a.cells, []byte("k"))
 		if gone := got.Write == wiped; err != nil || gone != (mutant == "") {

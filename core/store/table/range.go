@@ -53,12 +53,12 @@ type rangesRequest struct {
 }
 
 type rangeRequest struct {
-	Table   ID     `cbor:"1,keyasint"`
-	PK      []byte `cbor:"2,keyasint"`
-	Start   []byte `cbor:"3,keyasint,omitempty"`
-	End     []byte `cbor:"4,keyasint,omitempty"`
-	Reverse bool   `cbor:"5,keyasint,omitempty"`
-	Max     int    `cbor:"6,keyasint"`
+	Table   replica.ID `cbor:"1,keyasint"`
+	PK      []byte     `cbor:"2,keyasint"`
+	Start   []byte     `cbor:"3,keyasint,omitempty"`
+	End     []byte     `cbor:"4,keyasint,omitempty"`
+	Reverse bool       `cbor:"5,keyasint,omitempty"`
+	Max     int        `cbor:"6,keyasint"`
 }
 
 func (q *rangeRequest) size() int { return len(q.PK) + len(q.Start) + len(q.End) + rangeOverhead }
@@ -69,8 +69,8 @@ type rangesResponse struct {
 }
 
 type rangePart struct {
-	Rows  []Row `cbor:"1,keyasint,omitempty"` // in the order of the request
-	Whole bool  `cbor:"2,keyasint,omitempty"`
+	Rows  []replica.Row `cbor:"1,keyasint,omitempty"` // in the order of the request
+	Whole bool          `cbor:"2,keyasint,omitempty"`
 	// Purged is as in pageResponse.
 	Purged hlc.Stamp `cbor:"3,keyasint,omitempty"`
 }
@@ -129,7 +129,7 @@ func (t *Tables) answerRange(r kv.Reader, req *rangeRequest, room *int, first bo
 	}
 	id, name, pkLen := s.Describe()
 	if len(req.PK) != pkLen {
-		return part, fmt.Errorf("table %s: range of partition key %x: %w", name, req.PK, ErrMalformedRow)
+		return part, fmt.Errorf("table %s: range of partition key %x: %w", name, req.PK, replica.ErrMalformedRow)
 	}
 	if *room -= rangeOverhead; *room < 0 && !first {
 		return part, nil
@@ -147,7 +147,7 @@ func (t *Tables) answerRange(r kv.Reader, req *rangeRequest, room *int, first bo
 			return false
 		}
 		*room -= size
-		part.Rows = append(part.Rows, Row{Table: id, Sort: bytes.Clone(k[rowkey.GroupLen+pkLen:]),
+		part.Rows = append(part.Rows, replica.Row{Table: id, Sort: bytes.Clone(k[rowkey.GroupLen+pkLen:]),
 			Value: bytes.Clone(row)})
 		return true
 	}
@@ -163,7 +163,7 @@ func (t *Tables) answerRange(r kv.Reader, req *rangeRequest, room *int, first bo
 }
 
 // RangeRows is Ranges for one range.
-func RangeRows[T any](ctx context.Context, t *Tables, tab *Table[T], q RangeRequest) (RangeResult[T], error) {
+func RangeRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q RangeRequest) (RangeResult[T], error) {
 	out, err := Ranges(ctx, t, tab, []RangeRequest{q})
 	if err != nil {
 		return RangeResult[T]{Rest: q}, err
@@ -178,7 +178,7 @@ func RangeRows[T any](ctx context.Context, t *Tables, tab *Table[T], q RangeRequ
 // Errors: *quorum.Error, ErrMalformedRow, those of Topology.View.
 // Cost: one round, in which each replica gets one message for all ranges of its replica set. The rows have up
 // to 2 MiB together, or 64 KiB for each replica set if that is more.
-func Ranges[T any](ctx context.Context, t *Tables, tab *Table[T], qs []RangeRequest) ([]RangeResult[T],
+func Ranges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], qs []RangeRequest) ([]RangeResult[T],
 	error) {
 	for len(qs) > 0 {
 		out := make([]RangeResult[T], len(qs))
@@ -214,7 +214,7 @@ func (t *Tables) rangesReplanned(qs []RangeRequest, asks []*rangesAsk) bool {
 }
 
 // rangesOnce sends the messages of Ranges. fails are the replicas that failed.
-func rangesOnce[T any](ctx context.Context, t *Tables, tab *Table[T], asks []*rangesAsk,
+func rangesOnce[T any](ctx context.Context, t *Tables, tab *replica.Table[T], asks []*rangesAsk,
 	out []RangeResult[T]) (fails []quorum.Failure, err error) {
 	if len(asks) == 1 {
 		return askRanges(ctx, t, tab, asks[0], out)
@@ -242,7 +242,7 @@ type rangesAsk struct {
 }
 
 // rangesAsks distributes ranges over messages.
-func (t *Tables) rangesAsks(id ID, qs []RangeRequest) (asks []*rangesAsk, err error) {
+func (t *Tables) rangesAsks(id replica.ID, qs []RangeRequest) (asks []*rangesAsk, err error) {
 	open := map[string]*rangesAsk{}
 	for i, q := range qs {
 		view, err := t.view(q.PK)
@@ -277,7 +277,7 @@ func (t *Tables) rangesAsks(id ID, qs []RangeRequest) (asks []*rangesAsk, err er
 }
 
 // askRanges sends a message to its replicas, and fills in the results of its ranges.
-func askRanges[T any](ctx context.Context, t *Tables, tab *Table[T], a *rangesAsk,
+func askRanges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], a *rangesAsk,
 	out []RangeResult[T]) ([]quorum.Failure, error) {
 	replies, fails, err := t.rangesReplies(ctx, a)
 	if err != nil {
@@ -296,7 +296,7 @@ func askRanges[T any](ctx context.Context, t *Tables, tab *Table[T], a *rangesAs
 				Value: &fetchResponse{Rows: part.Rows, Purged: part.Purged}})
 		}
 		f := &Fetched{tables: t, view: a.view, pk: a.req.Ranges[n].PK, subject: a.subject,
-			rows: map[rowKey]Row{}, replies: parts, round: emptyRound(t)}
+			rows: map[rowKey]replica.Row{}, replies: parts, round: emptyRound(t)}
 		if out[at], err = joinRange(f, tab, cut, out[at].Rest); err != nil {
 			return nil, err
 		}
@@ -307,13 +307,13 @@ func askRanges[T any](ctx context.Context, t *Tables, tab *Table[T], a *rangesAs
 // rangesReplies returns the answers of a read quorum, or of the nearest replica.
 func (t *Tables) rangesReplies(ctx context.Context, a *rangesAsk) ([]quorum.Reply[*rangesResponse],
 	[]quorum.Failure, error) {
-	ctx, cancel := t.env.WithTimeout(ctx, ReadTimeout)
+	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	set, first, hedgeDelay := a.view.ReadSet().Reading(), 0, time.Duration(0)
 	if a.nearest {
 		set, first, hedgeDelay = layout.Set{Nodes: set.Nodes, Write: 1}, 1, nearestWait
 	}
-	round := quorum.Start(t.quorum, t.topology.Nearest(set.Nodes), first, ReadTimeout,
+	round := quorum.Start(t.quorum, t.topology.Nearest(set.Nodes), first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*rangesResponse, error) {
 			return methodRanges.Call(ctx, t.endpoint, to, &a.req)
 		})
@@ -355,13 +355,13 @@ func (c *rangeCut) add(p rangePart) {
 }
 
 // joinRange joins the parts of a range up to the cut, and fills in the rest of the range.
-func joinRange[T any](f *Fetched, tab *Table[T], c *rangeCut, q RangeRequest) (out RangeResult[T],
+func joinRange[T any](f *Fetched, tab *replica.Table[T], c *rangeCut, q RangeRequest) (out RangeResult[T],
 	err error) {
 	out.Rest = q
 	defer f.Close()
 	for i := range f.replies {
 		v := f.replies[i].Value
-		v.Rows = slices.DeleteFunc(v.Rows, func(r Row) bool { return c.cut && c.after(r.Sort, c.edge) })
+		v.Rows = slices.DeleteFunc(v.Rows, func(r replica.Row) bool { return c.cut && c.after(r.Sort, c.edge) })
 		if err := f.joinAll(v.Rows); err != nil {
 			return out, err
 		}

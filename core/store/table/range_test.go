@@ -12,6 +12,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/store/table/replica"
 )
 
 // TestRangeRowsIsTheJoin: ranges, read in either direction and in parts of any size, return every row that
@@ -228,7 +229,7 @@ func TestRangesLearn(t *testing.T) {
 		t.Fatal(err)
 	}
 	start := c.s.Now()
-	if err := ask(); !errors.Is(err, migration.ErrOldLayout) || c.s.Now()-start > ReadTimeout/2 {
+	if err := ask(); !errors.Is(err, migration.ErrOldLayout) || c.s.Now()-start > replica.ReadTimeout/2 {
 		t.Errorf("two of three refuse: %v after %v", err, c.s.Now()-start)
 	}
 	none := errors.New("no layout")
@@ -247,7 +248,7 @@ func TestChangeAfter(t *testing.T) {
 	c.do(n, func(ctx context.Context) {
 		ran := 0
 		change := func(fail error) error {
-			return n.tables.Change(ctx, func(rows func([]byte) *Tx) error {
+			return n.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
 				tx := rows(markPK)
 				tx.After(func() { ran++ })
 				tx.Records().Put([]byte("\x01own"), []byte("x"))

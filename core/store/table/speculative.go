@@ -10,6 +10,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 )
 
 // ErrPrecondition means that a replica did not apply a speculative write, and never will: the blocks that it
@@ -87,7 +88,7 @@ func (t *Tables) speculate(a *Speculative, replicas int) *speculation {
 	s := &speculation{Speculative: a, t: t, committable: rt.NewFuture[struct{}](t.env), lock: t.env.NewLock(),
 		waiting: replicas}
 	t.group.Go("write ahead", func(ctx context.Context) error {
-		ctx, cancel := t.env.WithTimeout(ctx, WriteTimeout)
+		ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
 		defer cancel()
 		s.committable.Set(a.Ready.Get(ctx))
 		return nil

@@ -16,6 +16,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/golden"
 	"granary/core/lib/hlc"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/netsim"
 	"granary/sim/sched"
@@ -121,7 +122,7 @@ var commands = []struct {
 	{"_ drops its row", func(s *story, a []string) {
 		cells := s.nodes[0].cells
 		key := keyOf(cells, "k")
-		s.transact(s.node(a[0]), func(tx *Tx) error {
+		s.transact(s.node(a[0]), func(tx *replica.Tx) error {
 			return cells.Replace(tx, key, tx.Records().Get(key), nil)
 		})
 	}},
@@ -225,9 +226,9 @@ func (s *story) write(n *testNode, value string) {
 }
 
 func (s *story) send(n *testNode, value string) string {
-	item := Item{Voted: func(at hlc.Stamp) ([]Row, error) {
+	item := Item{Voted: func(at hlc.Stamp) ([]replica.Row, error) {
 		row, err := n.cells.Row([]byte("k"), s.cell(value, at))
-		return []Row{row}, err
+		return []replica.Row{row}, err
 	}}
 	ctx := WithConsistency(n.env.Background(), s.level)
 	_, err := n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK, Items: []Item{item}})

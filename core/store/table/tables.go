@@ -35,7 +35,7 @@ type Config struct {
 	Topology Topology
 	Quorum   *quorum.Engine
 	Endpoint *rpc.Endpoint
-	Registry *Registry
+	Registry *replica.Registry
 	Group    *rt.Group // of the node
 	// Jobs shows and controls the background work.
 	Jobs *job.Registry
@@ -92,7 +92,7 @@ func GCAfter(requestMax time.Duration) GC {
 
 // purgeWait is how long a GC watermark waits before garbage up to it goes. The answers that a read joins may
 // be that far apart, too.
-func (g GC) purgeWait() time.Duration { return max(g.ReadMax, 2*ReadTimeout) }
+func (g GC) purgeWait() time.Duration { return max(g.ReadMax, 2*replica.ReadTimeout) }
 
 // New returns a node's tables and registers their methods with the endpoint.
 func New(c Config) *Tables {

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/store/table/repair"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -65,7 +66,7 @@ func TestStoryUnreadableRow(t *testing.T) {
 			if r != "" {
 				continue
 			}
-			if !errors.Is(err, ErrUnreadable) || !errors.Is(err, quorum.ErrUnavailable) {
+			if !errors.Is(err, replica.ErrUnreadable) || !errors.Is(err, quorum.ErrUnavailable) {
 				t.Errorf("seed %d: %v", seed, err)
 			}
 			c.do(a, func(ctx context.Context) { a.env.Sleep(ctx, time.Minute) })

@@ -9,14 +9,15 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 )
 
 // Span is the rows of a table, under one partition key, with sort keys in [Start, End).
 type Span struct {
-	Table ID     `cbor:"1,keyasint"`
-	Start []byte `cbor:"2,keyasint,omitempty"`
-	End   []byte `cbor:"3,keyasint,omitempty"` // nil: no bound
+	Table replica.ID `cbor:"1,keyasint"`
+	Start []byte     `cbor:"2,keyasint,omitempty"`
+	End   []byte     `cbor:"3,keyasint,omitempty"` // nil: no bound
 }
 
 type usageRequest struct {
@@ -26,7 +27,7 @@ type usageRequest struct {
 }
 
 type usageResponse struct {
-	Usage []Usage `cbor:"1,keyasint"` // of the spans
+	Usage []merkle.Usage `cbor:"1,keyasint"` // of the spans
 }
 
 // methodUsage goes from a coordinator to a replica: it returns what the rows of a partition key stand for.
@@ -59,7 +60,7 @@ func (t *Tables) handleUsage(_ context.Context, _ rt.NodeID, req *usageRequest) 
 //
 // Errors: *quorum.Error.
 // Cost: 1 round, and little work however many rows there are; see replica.Store.LocalUsage.
-func (t *Tables) Usage(ctx context.Context, pk []byte, subject string, spans ...Span) (all []Usage,
+func (t *Tables) Usage(ctx context.Context, pk []byte, subject string, spans ...Span) (all []merkle.Usage,
 	err error) {
 	err = t.planned(ctx, func() (migration.View, error) { return t.view(pk) },
 		func(v migration.View) (fails []quorum.Failure, err error) {
@@ -69,17 +70,17 @@ func (t *Tables) Usage(ctx context.Context, pk []byte, subject string, spans ...
 	return all, err
 }
 
-func (t *Tables) usageOnce(ctx context.Context, v migration.View, subject string, req usageRequest) ([]Usage,
+func (t *Tables) usageOnce(ctx context.Context, v migration.View, subject string, req usageRequest) ([]merkle.Usage,
 	[]quorum.Failure, error) {
-	ctx, cancel := t.env.WithTimeout(ctx, ReadTimeout)
+	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	set := v.ReadSet()
-	round := quorum.Start(t.quorum, t.topology.Nearest(set.Nodes), 0, ReadTimeout,
+	round := quorum.Start(t.quorum, t.topology.Nearest(set.Nodes), 0, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*usageResponse, error) {
 			return methodUsage.Call(ctx, t.endpoint, to, &req)
 		})
 	defer round.Close()
-	all := make([]Usage, len(req.Spans))
+	all := make([]merkle.Usage, len(req.Spans))
 	tally := quorum.NewReadTally(set.Reading())
 	for reply := range round.Gather(ctx, 0, tally) {
 		if reply.Err == nil && len(reply.Value.Usage) != len(all) {
@@ -88,7 +89,7 @@ func (t *Tables) usageOnce(ctx context.Context, v migration.View, subject string
 		}
 		if reply.Err == nil {
 			for i, u := range reply.Value.Usage {
-				all[i] = Usage{Count: max(all[i].Count, u.Count), Bytes: max(all[i].Bytes, u.Bytes),
+				all[i] = merkle.Usage{Count: max(all[i].Count, u.Count), Bytes: max(all[i].Bytes, u.Bytes),
 					Metadata: max(all[i].Metadata, u.Metadata)}
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
+	"granary/core/store/table/replica"
 )
 
 // put is a write of one voted mark.
@@ -20,10 +21,10 @@ func put(sort string) Write {
 // voted adds the voted row of t to w. It appends the stamp of each attempt to stamps.
 func (n *testNode) voted(w Write, stamps *[]hlc.Stamp) Write {
 	sort := strings.TrimSuffix(strings.TrimPrefix(w.Subject, "mark \""), "\"")
-	w.Items = []Item{{Voted: func(s hlc.Stamp) ([]Row, error) {
+	w.Items = []Item{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
 		*stamps = append(*stamps, s)
 		row, err := n.marks.Row([]byte(sort), mark{Stamp: uint64(s)})
-		return []Row{row}, err
+		return []replica.Row{row}, err
 	}}}
 	return w
 }
@@ -89,7 +90,7 @@ func TestWriteErrors(t *testing.T) {
 	if err := write(0, "k"); !errors.Is(err, quorum.ErrUnavailable) || errors.Is(err, quorum.ErrUnknown) {
 		t.Errorf("without time: %v", err)
 	}
-	if err := write(time.Second, "refused"); !errors.Is(err, &Refusal{Code: "no"}) {
+	if err := write(time.Second, "refused"); !errors.Is(err, &replica.Refusal{Code: "no"}) {
 		t.Errorf("refused: %v", err)
 	}
 	for _, zone := range []string{"b", "c"} {
@@ -136,7 +137,7 @@ func TestPanicInAWrite(t *testing.T) {
 	n := c.nodes[0]
 	c.do(n, func(ctx context.Context) {
 		w := put("k")
-		w.Items = []Item{{Voted: func(hlc.Stamp) ([]Row, error) { panic("oops") }}}
+		w.Items = []Item{{Voted: func(hlc.Stamp) ([]replica.Row, error) { panic("oops") }}}
 		if _, err := n.tables.WriteOne(ctx, w); !errors.Is(err, quorum.ErrUnknown) {
 			t.Errorf("got %v", err)
 		}

@@ -16,14 +16,14 @@ func TestRefusalIsFinal(t *testing.T) {
 		c := newTestCluster(t, 0, false)
 		c.warm()
 		a, b, far := c.nodes[0], c.nodes[1], c.nodes[2]
-		stamp := func() (ballot Ballot) {
+		stamp := func() (ballot replica.Ballot) {
 			ballot.Stamp = max(a.tables.clock.Last(), b.tables.clock.Last(), b.tables.clock.Wall()) + 1
 			return ballot
 		}
 		mine := &replica.Proposal{Ballot: stamp()}
-		mine.Head = Head{}.Next(mine.Ballot.Stamp, [16]byte{1})
+		mine.Head = replica.Head{}.Next(mine.Ballot.Stamp, [16]byte{1})
 		row, _ := b.locks.Row(lockRow.Sort, lock{Head: mine.Head, Holder: 1})
-		mine.Rows = []Row{row}
+		mine.Rows = []replica.Row{row}
 		accept := func(n *testNode) {
 			ask := &replica.Ask{Phase: replica.Accept, Row: lockRow, Ballot: stamp(), Proposal: mine}
 			n.env.Go("accept", func() {

@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 )
 
 // Item is a part of a write that is acknowledged on its own.
@@ -19,11 +20,11 @@ type Item struct {
 	// Voted makes the rows that depend on the stamp, the voted one last. A retry calls it again with a higher
 	// stamp, even after a cancelled Write has returned, so the caller must not change what it reads. nil: the
 	// item has no such rows.
-	Voted func(hlc.Stamp) ([]Row, error)
+	Voted func(hlc.Stamp) ([]replica.Row, error)
 	// Unvoted says that replicas do not vote on these rows. They only check that the stamp is not too old.
 	Unvoted bool
 	// With are rows without votes, of the same partition key, stored in the same transaction.
-	With []Row
+	With []replica.Row
 }
 
 // voted reports whether replicas vote on the item.
@@ -39,7 +40,7 @@ type Write struct {
 	Global bool
 	// Origin is Coordinator, or WriteBack or ReadRepair for rows that were read from replicas. If a replica
 	// answers TooOld to a write-back, it knows that the rows are gone.
-	Origin Origin
+	Origin replica.Origin
 	// Began is as in Batch.
 	Began hlc.Stamp
 	// Speculative, if not nil, sends the write before the blocks that it refers to are durable.
@@ -53,8 +54,8 @@ type Result struct {
 }
 
 type writeRequest struct {
-	PK    []byte  `cbor:"1,keyasint"`
-	Items [][]Row `cbor:"2,keyasint"` // per item, the voted row last if there is one
+	PK    []byte          `cbor:"1,keyasint"`
+	Items [][]replica.Row `cbor:"2,keyasint"` // per item, the voted row last if there is one
 	// Merge says that the origin is ReadRepair, Back that it is WriteBack.
 	Merge bool `cbor:"3,keyasint,omitempty"`
 	// Over is the newest stamp that the batch's stamp had to exceed. A replica has accepted it, so a stamp
@@ -69,14 +70,14 @@ type writeRequest struct {
 	VoteAgain bool `cbor:"8,keyasint,omitempty"`
 }
 
-func (q *writeRequest) origin() Origin {
+func (q *writeRequest) origin() replica.Origin {
 	switch {
 	case q.Merge:
-		return ReadRepair
+		return replica.ReadRepair
 	case q.Back:
-		return WriteBack
+		return replica.WriteBack
 	}
-	return Coordinator
+	return replica.Coordinator
 }
 
 type writeResponse struct {
@@ -114,9 +115,9 @@ var methodWrite = rpc.NewMethod[writeRequest, writeResponse]("table.write", rpc.
 // handleWrite applies a row batch in one local transaction.
 func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequest) (*writeResponse, error) {
 	if len(req.Items) == 0 || len(req.PK) == 0 {
-		return nil, fmt.Errorf("empty row batch: %w", ErrMalformedRow)
+		return nil, fmt.Errorf("empty row batch: %w", replica.ErrMalformedRow)
 	}
-	b := Batch{PK: req.PK, Items: req.Items, Origin: req.origin(), Began: req.Began, Plan: req.Plan,
+	b := replica.Batch{PK: req.PK, Items: req.Items, Origin: req.origin(), Began: req.Began, Plan: req.Plan,
 		VoteAgain: req.VoteAgain, StampMax: t.stampMax(req.Over)}
 	answers, err := t.Merge(ctx, b)
 	if err != nil {
@@ -125,7 +126,7 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 	resp := &writeResponse{Answers: make([]wireAnswer, len(answers))}
 	for i, a := range answers {
 		resp.Answers[i] = wireAnswer{Vote: onWire(a.Vote), Head: a.Head}
-		if r, ok := a.Err.(*Refusal); ok {
+		if r, ok := a.Err.(*replica.Refusal); ok {
 			resp.Answers[i].Code, resp.Answers[i].Msg = r.Code, r.Msg
 		}
 	}
@@ -158,7 +159,7 @@ func (t *Tables) Write(ctx context.Context, w Write) []Result {
 // sent is whether the write may have begun when there is an error.
 func outlive[R any](ctx context.Context, t *Tables, write func(context.Context) R) (r R, sent bool,
 	err error) {
-	limit, err := WriteTimeout, ctx.Err()
+	limit, err := replica.WriteTimeout, ctx.Err()
 	if d, ok := t.env.Remaining(ctx); ok {
 		limit = min(limit, d)
 	}
@@ -249,11 +250,11 @@ func (t *Tables) prepare(ctx context.Context, w Write, pending []int, exceed hlc
 // request makes the batch of the pending items for a stamp. The voted row of an item comes last, so that its
 // hooks see the item's other rows.
 func (w Write) request(pending []int, stamp hlc.Stamp) (*writeRequest, error) {
-	req := &writeRequest{PK: w.PK, Items: make([][]Row, len(pending)), Merge: w.Origin == ReadRepair,
-		Back: w.Origin == WriteBack, Began: w.Began}
+	req := &writeRequest{PK: w.PK, Items: make([][]replica.Row, len(pending)), Merge: w.Origin == replica.ReadRepair,
+		Back: w.Origin == replica.WriteBack, Began: w.Began}
 	for n, i := range pending {
 		item := w.Items[i]
-		rows := append(make([]Row, 0, 1+len(item.With)), item.With...)
+		rows := append(make([]replica.Row, 0, 1+len(item.With)), item.With...)
 		if item.Voted != nil {
 			stamped, err := item.Voted(stamp)
 			if err != nil {
@@ -326,7 +327,7 @@ func (t *Tables) broadcast(ctx context.Context, a *attempt, pending []int) []*qu
 		}
 		targets, view, req := a.view.Targets(), a.view, a.req
 		send := t.sending(a, len(targets))
-		round := quorum.Start(t.quorum, t.topology.Nearest(targets), 0, WriteTimeout,
+		round := quorum.Start(t.quorum, t.topology.Nearest(targets), 0, replica.WriteTimeout,
 			func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 				resp, err := send(ctx, to, req)
 				if err != nil {
@@ -401,7 +402,7 @@ func (t *Tables) count(reply quorum.Reply[*writeResponse], tallies []*quorum.Tal
 
 // certain reports whether a call that failed with err did nothing, and never will.
 func certain(err error) bool {
-	return errors.Is(err, rpc.ErrUnsent) || errors.Is(err, ErrFull) ||
+	return errors.Is(err, rpc.ErrUnsent) || errors.Is(err, replica.ErrFull) ||
 		errors.Is(err, migration.ErrOldLayout) || errors.Is(err, ErrPrecondition)
 }
 
@@ -414,12 +415,12 @@ func answerOf(reply quorum.Reply[*writeResponse], n int) quorum.Answer {
 	}
 	if n >= len(reply.Value.Answers) {
 		return quorum.Answer{Vote: quorum.Failed, Err: fmt.Errorf("answer lacks item %d: %w", n,
-			ErrMalformedRow)}
+			replica.ErrMalformedRow)}
 	}
 	a := reply.Value.Answers[n]
 	answer := quorum.Answer{Vote: a.Vote.vote(), Head: a.Head}
 	if answer.Vote == quorum.Refused {
-		answer.Err = &Refusal{Code: a.Code, Msg: a.Msg}
+		answer.Err = &replica.Refusal{Code: a.Code, Msg: a.Msg}
 	}
 	return answer
 }
@@ -428,7 +429,7 @@ func answerOf(reply quorum.Reply[*writeResponse], n int) quorum.Answer {
 // quorum or deadline.
 func (t *Tables) writeError(a attempt, tally *quorum.Tally) error {
 	for _, f := range tally.Failures() {
-		var refusal *Refusal
+		var refusal *replica.Refusal
 		if errors.As(f.Err, &refusal) {
 			return refusal
 		}

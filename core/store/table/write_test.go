@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"granary/core/lib/hlc"
+	"granary/core/store/table/replica"
 )
 
 // A refused item changes nothing, and the others of its batch are applied.
@@ -18,9 +19,9 @@ func TestRefusedItems(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return Item{With: []Row{with}, Voted: func(s hlc.Stamp) ([]Row, error) {
+		return Item{With: []replica.Row{with}, Voted: func(s hlc.Stamp) ([]replica.Row, error) {
 			row, err := n.marks.Row([]byte(sort), mark{Stamp: uint64(s)})
-			return []Row{row}, err
+			return []replica.Row{row}, err
 		}}
 	}
 	// The refused row comes after one that was stored already.
@@ -33,11 +34,11 @@ func TestRefusedItems(t *testing.T) {
 	c.do(n, func(ctx context.Context) {
 		items := []Item{item("a"), late, item("b")}
 		res := n.tables.Write(ctx, Write{Subject: "three", PK: markPK, Items: items})
-		if res[0].Err != nil || res[2].Err != nil || !errors.Is(res[1].Err, &Refusal{Code: "no"}) {
+		if res[0].Err != nil || res[2].Err != nil || !errors.Is(res[1].Err, &replica.Refusal{Code: "no"}) {
 			t.Errorf("%v", res)
 		}
 		_, err := n.tables.WriteOne(ctx, Write{PK: markPK, Items: []Item{late}})
-		if !errors.Is(err, &Refusal{Code: "no"}) {
+		if !errors.Is(err, &replica.Refusal{Code: "no"}) {
 			t.Error(err)
 		}
 	})
@@ -65,9 +66,9 @@ func TestWriteExceedsNewerStamp(t *testing.T) {
 	n := c.nodes[2]
 	var stamp hlc.Stamp
 	trips := c.do(n, func(ctx context.Context) {
-		voted := func(s hlc.Stamp) ([]Row, error) {
+		voted := func(s hlc.Stamp) ([]replica.Row, error) {
 			row, err := n.marks.Row([]byte("k"), mark{Stamp: uint64(s), Dead: true})
-			return []Row{row}, err
+			return []replica.Row{row}, err
 		}
 		var err error
 		stamp, err = n.tables.WriteOne(ctx, Write{PK: markPK, Items: []Item{{Voted: voted}}})

@@ -8,6 +8,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 )
 
 // WriteToAll writes rows of global tables to a write quorum of the voters, and to a write quorum of every
@@ -15,14 +16,14 @@ import (
 // other writes. It waits for almost all nodes, so use it rarely.
 //
 // Errors: *quorum.Error for the first partition that misses its quorum. Any node may have the rows then.
-func (t *Tables) WriteToAll(ctx context.Context, subject string, rows []Row) error {
+func (t *Tables) WriteToAll(ctx context.Context, subject string, rows []replica.Row) error {
 	return t.planned(ctx, t.topology.GlobalView, func(global migration.View) ([]quorum.Failure, error) {
 		return t.writeToAll(ctx, global, subject, rows)
 	})
 }
 
 // writeToAll makes one attempt of WriteToAll with the current layout. It returns the replicas that failed.
-func (t *Tables) writeToAll(ctx context.Context, global migration.View, subject string, rows []Row) (
+func (t *Tables) writeToAll(ctx context.Context, global migration.View, subject string, rows []replica.Row) (
 	[]quorum.Failure, error) {
 	tallies := []*quorum.Tally{quorum.NewTally(global, false)}
 	names := []string{subject}
@@ -30,12 +31,12 @@ func (t *Tables) writeToAll(ctx context.Context, global migration.View, subject 
 		tallies = append(tallies, quorum.NewTally(v, false))
 		names = append(names, fmt.Sprintf("%s in partition %04x to %04x", subject, first, last))
 	})
-	req := &writeRequest{PK: GlobalPK(), Items: [][]Row{rows}, Plan: global.Plan()}
-	round := quorum.Start(t.quorum, t.topology.Nearest(global.Targets()), 0, WriteTimeout,
+	req := &writeRequest{PK: replica.GlobalPK(), Items: [][]replica.Row{rows}, Plan: global.Plan()}
+	round := quorum.Start(t.quorum, t.topology.Nearest(global.Targets()), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 			return methodWrite.Call(ctx, t.endpoint, to, req)
 		})
-	ctx, cancel := t.env.WithTimeout(ctx, WriteTimeout)
+	ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
 	for reply := range round.Gather(ctx, 0, tallies...) {
 		for _, tally := range tallies {
