@@ -76,17 +76,24 @@ type Rows struct {
 func RegisterTables(r *replica.Registry) *Rows {
 	rows := &Rows{}
 	rows.refs = replica.Register(r, replica.Def[refRow]{ID: replica.BlockRef, Name: "block reference",
-		Kind:    kindRef,
-		Version: 1, PKLen: len(Hash{}), Join: refRow.Join, Live: refRow.live,
-		Newest: refRow.newest, Tombstone: func(r refRow) bool { return !r.live() }, OnCollect: rows.onCollect,
-		Validate: func(_ *replica.Tx, _ replica.Address, old *refRow, in refRow) error {
-			if old != nil && !old.live() && in.live() {
-				return &replica.Refusal{Code: RefDeleted,
-					Msg: "the upload that this block belongs to was aborted"}
-			}
-			return nil
+		Kind: kindRef, Version: 1, PKLen: len(Hash{}), Join: refRow.Join,
+		ListHooks: replica.ListHooks[refRow]{Live: refRow.live},
+		GCHooks: replica.GCHooks[refRow]{
+			Newest:    refRow.newest,
+			Tombstone: func(r refRow) bool { return !r.live() },
+			OnCollect: rows.onCollect,
 		},
-		OnMerge: rows.onMerge, OnMove: rows.onMove, OnRepair: rows.onRepair})
+		TxHooks: replica.TxHooks[refRow]{
+			Validate: func(_ *replica.Tx, _ replica.Address, old *refRow, in refRow) error {
+				if old != nil && !old.live() && in.live() {
+					return &replica.Refusal{Code: RefDeleted,
+						Msg: "the upload that this block belongs to was aborted"}
+				}
+				return nil
+			},
+			OnMerge: rows.onMerge, OnRepair: rows.onRepair, OnMove: rows.onMove,
+		},
+	})
 	return rows
 }
 

@@ -77,25 +77,36 @@ type Rows struct {
 // RegisterTables adds this package's tables to a node's registry.
 func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
 	rows := &Rows{writeLocks: writeLocks}
-	rows.items = replica.Register(r, replica.Def[itemRow]{ID: replica.K2VItem, Name: "k2v item", Kind: kindItem,
-		Version: 1, PKLen: itemPKLen, Join: itemRow.Join, Verify: verifyItem, Data: itemRow.live,
-		Newest: itemRow.newest, Oldest: itemRow.oldest, Above: itemRow.above,
-		Tombstone: func(r itemRow) bool { return !r.live() },
-		Last:      func(r itemRow) replica.Head { return r.Last },
-		Decided:   func(r itemRow) replica.Ballot { return r.Decided }, Decide: itemRow.decide,
-		Validate: func(tx *replica.Tx, at replica.Address, _ *itemRow, _ itemRow) error {
-			return writeLocks.Admit(&tx.Reader, bucketOf(at.PK))
+	rows.items = replica.Register(r, replica.Def[itemRow]{ID: replica.K2VItem, Name: "k2v item",
+		Kind: kindItem, Version: 1, PKLen: itemPKLen, Join: itemRow.Join,
+		VoteHooks: replica.VoteHooks[itemRow]{
+			Last:    func(r itemRow) replica.Head { return r.Last },
+			Decided: func(r itemRow) replica.Ballot { return r.Decided },
+			Decide:  itemRow.decide,
 		},
-		OnCollect: rows.onCollect,
-		OnMerge: func(tx *replica.Tx, at replica.Address, old *itemRow, _, joined itemRow) error {
-			return rows.store.onMerge(tx, at, old, joined)
+		GCHooks: replica.GCHooks[itemRow]{
+			Newest: itemRow.newest, Oldest: itemRow.oldest,
+			Tombstone: func(r itemRow) bool { return !r.live() },
+			Above:     itemRow.above, OnCollect: rows.onCollect,
 		},
-		OnMove: rows.onMove,
-		OnRepair: func(tx *replica.Tx, at replica.Address, is *itemRow) error {
-			return rows.store.onRepair(tx, at, is)
-		}})
-	rows.index = replica.Register(r, replica.Def[indexRow]{ID: replica.K2VIndex, Name: "k2v index", Kind: kindIndex,
-		Version: 1, PKLen: len(bucket.BucketID{}), Join: indexRow.Join,
-		Newest: indexRow.newest, Tombstone: indexRow.empty, Usage: usageOfIndex})
+		TxHooks: replica.TxHooks[itemRow]{
+			Validate: func(tx *replica.Tx, at replica.Address, _ *itemRow, _ itemRow) error {
+				return writeLocks.Admit(&tx.Reader, bucketOf(at.PK))
+			},
+			OnMerge: func(tx *replica.Tx, at replica.Address, old *itemRow, _, joined itemRow) error {
+				return rows.store.onMerge(tx, at, old, joined)
+			},
+			OnRepair: func(tx *replica.Tx, at replica.Address, is *itemRow) error {
+				return rows.store.onRepair(tx, at, is)
+			},
+			OnMove: rows.onMove, Verify: verifyItem,
+		},
+		SpaceHooks: replica.SpaceHooks[itemRow]{Data: itemRow.live},
+	})
+	rows.index = replica.Register(r, replica.Def[indexRow]{ID: replica.K2VIndex, Name: "k2v index",
+		Kind: kindIndex, Version: 1, PKLen: len(bucket.BucketID{}), Join: indexRow.Join,
+		GCHooks:    replica.GCHooks[indexRow]{Newest: indexRow.newest, Tombstone: indexRow.empty},
+		SpaceHooks: replica.SpaceHooks[indexRow]{Usage: usageOfIndex},
+	})
 	return rows
 }

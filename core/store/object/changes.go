@@ -101,16 +101,21 @@ func usageOfChange(_, row []byte) (u merkle.Usage) {
 }
 
 func (r *Rows) registerChanges(to *replica.Registry) {
-	r.changes = replica.Register(to, replica.Def[changeRow]{ID: replica.Change, Name: "change", Kind: kindChange,
-		Version: 1, PKLen: pkLen, Join: changeRow.Join, Usage: usageOfChange, OnMerge: r.correctRetracted,
-		Live:   func(c changeRow) bool { return c.Taken == 0 },
-		Newest: func(c changeRow) hlc.Stamp { return max(c.Stamp, c.Taken, c.Published) },
-		// Each may go, but for those that Retain keeps.
-		Tombstone: func(changeRow) bool { return true },
-		Retain: func(reader *replica.Reader, at replica.Address, c changeRow) (bool, error) {
-			all, err := r.writeLocks.Consumers(reader, bucketOf(at.PK))
-			return c.Taken == 0 && all&bucket.Consumer(at.Sort[0]) != 0, err
-		}})
+	r.changes = replica.Register(to, replica.Def[changeRow]{ID: replica.Change, Name: "change",
+		Kind: kindChange, Version: 1, PKLen: pkLen, Join: changeRow.Join,
+		ListHooks: replica.ListHooks[changeRow]{Live: func(c changeRow) bool { return c.Taken == 0 }},
+		GCHooks: replica.GCHooks[changeRow]{
+			Newest: func(c changeRow) hlc.Stamp { return max(c.Stamp, c.Taken, c.Published) },
+			// Each may go, but for those that Retain keeps.
+			Tombstone: func(changeRow) bool { return true },
+			Retain: func(reader *replica.Reader, at replica.Address, c changeRow) (bool, error) {
+				all, err := r.writeLocks.Consumers(reader, bucketOf(at.PK))
+				return c.Taken == 0 && all&bucket.Consumer(at.Sort[0]) != 0, err
+			},
+		},
+		TxHooks:    replica.TxHooks[changeRow]{OnMerge: r.correctRetracted},
+		SpaceHooks: replica.SpaceHooks[changeRow]{Usage: usageOfChange},
+	})
 }
 
 // note adds a new state of a key, or of one of its versions, to the feed of each consumer. old is the row

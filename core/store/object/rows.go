@@ -180,7 +180,7 @@ func (v version) info(key Key) Info {
 // objectRow is the present state of a key, stored under it. Rows of versions have the same form.
 type objectRow struct {
 	Winner version `cbor:"1,keyasint"`
-	// Decided is the highest completed ballot; see replica.Def.
+	// Decided is the highest completed ballot; see replica.VoteHooks.
 	Decided replica.Ballot `cbor:"3,keyasint,omitzero"`
 	// Lasted is, in an object row, the position of the newest conditional write that created a version.
 	Lasted replica.Position `cbor:"4,keyasint,omitzero"`
@@ -340,48 +340,80 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
 	rows := &Rows{writeLocks: writeLocks}
 	rows.garbage = replica.Register(r, replica.Def[garbageRow]{ID: replica.Garbage, Name: "garbage",
 		Kind: kindGarbage, Version: 1, Derived: true, PKLen: pkLen, Join: garbageRow.Join,
-		Newest:    func(g garbageRow) hlc.Stamp { return g.At },
-		Tombstone: func(garbageRow) bool { return true },
-		Retain:    rows.garbageKept, OnCollect: rows.free,
-		OnRepair: func(tx *replica.Tx, at replica.Address, _ *garbageRow) error {
-			return rows.leftOver(tx, []byte(keyOf(at.Sort)))
-		}})
+		GCHooks: replica.GCHooks[garbageRow]{
+			Newest:    func(g garbageRow) hlc.Stamp { return g.At },
+			Tombstone: func(garbageRow) bool { return true },
+			Retain:    rows.garbageKept, OnCollect: rows.free,
+		},
+		TxHooks: replica.TxHooks[garbageRow]{
+			OnRepair: func(tx *replica.Tx, at replica.Address, _ *garbageRow) error {
+				return rows.leftOver(tx, []byte(keyOf(at.Sort)))
+			},
+		},
+	})
 	rows.contents = replica.Register(r, replica.Def[contentRow]{ID: replica.Content, Name: "content",
 		Kind: kindContent, Version: 1, Derived: true, PKLen: pkLen, Join: contentRow.Join,
-		Data: func(c contentRow) bool { return len(c.Data) > 0 }, Verify: verifyContent,
-		PartOf: rows.wholeOf, OnMerge: rows.listedAhead})
-	rows.uploads = replica.Register(r, replica.Def[uploadRow]{ID: replica.Upload, Name: "upload", Kind: kindUpload,
-		Version: 1,
-		PKLen:   pkLen, Join: uploadRow.Join, Live: uploadRow.open, Foldable: keyLen, Skip: skipParts,
-		Newest: uploadRow.newest, Tombstone: func(u uploadRow) bool { return !u.open() },
-		Retain: rows.uploadKept, OnCollect: rows.attemptGone, Validate: rows.admitUpload,
-		Parts: rows.attemptParts, Usage: usageOfUpload,
-		OnRepair: func(tx *replica.Tx, at replica.Address, _ *uploadRow) error {
-			return rows.leftOver(tx, []byte(keyOf(at.Sort)))
-		}})
-	rows.objects = replica.Register(r, replica.Def[objectRow]{ID: replica.Object, Name: "object", Kind: kindObject,
-		Version: 1,
-		PKLen:   pkLen, Join: objectRow.Join, Head: func(o objectRow) replica.Head { return o.Winner.head() },
-		Decided: func(o objectRow) replica.Ballot { return o.Decided }, Decide: objectRow.decide,
-		Lasted:  func(o objectRow) replica.Position { return o.Lasted },
-		Live:    func(o objectRow) bool { return o.Winner.exists() },
-		Project: objectRow.project, Summary: summary, OnMerge: rows.supersede,
-		Parts: func(reader *replica.Reader, at replica.Address, o objectRow, f func(replica.Row)) (bool, error) {
-			return rows.contentOf(reader, at.Sort, o.Winner, f)
+		PartHooks:  replica.PartHooks[contentRow]{PartOf: rows.wholeOf},
+		TxHooks:    replica.TxHooks[contentRow]{OnMerge: rows.listedAhead, Verify: verifyContent},
+		SpaceHooks: replica.SpaceHooks[contentRow]{Data: func(c contentRow) bool { return len(c.Data) > 0 }},
+	})
+	rows.uploads = replica.Register(r, replica.Def[uploadRow]{ID: replica.Upload, Name: "upload",
+		Kind: kindUpload, Version: 1, PKLen: pkLen, Join: uploadRow.Join,
+		ListHooks: replica.ListHooks[uploadRow]{Live: uploadRow.open, Foldable: keyLen, Skip: skipParts},
+		PartHooks: replica.PartHooks[uploadRow]{Parts: rows.attemptParts},
+		GCHooks: replica.GCHooks[uploadRow]{
+			Newest:    uploadRow.newest,
+			Tombstone: func(u uploadRow) bool { return !u.open() },
+			Retain:    rows.uploadKept, OnCollect: rows.attemptGone,
 		},
-		Usage:  usageOfObject,
-		Newest: objectRow.newest, Oldest: objectRow.oldest,
-		Tombstone: objectRow.spent, OnCollect: rows.yielded,
-		Validate: rows.admitObject,
-		Verify: func(reader *replica.Reader, at replica.Address, o objectRow) error {
-			return rows.verifyObject(reader, at.Sort, o)
+		TxHooks: replica.TxHooks[uploadRow]{
+			Validate: rows.admitUpload,
+			OnRepair: func(tx *replica.Tx, at replica.Address, _ *uploadRow) error {
+				return rows.leftOver(tx, []byte(keyOf(at.Sort)))
+			},
 		},
-		OnRepair: func(tx *replica.Tx, at replica.Address, _ *objectRow) error {
-			return rows.leftOver(tx, at.Sort)
-		}})
+		SpaceHooks: replica.SpaceHooks[uploadRow]{Usage: usageOfUpload},
+	})
+	rows.registerObjects(r)
 	rows.registerVersions(r)
 	rows.registerChanges(r)
 	return rows
+}
+
+// registerObjects adds the table of objects, which holds the current state of each key.
+func (r *Rows) registerObjects(to *replica.Registry) {
+	r.objects = replica.Register(to, replica.Def[objectRow]{ID: replica.Object, Name: "object",
+		Kind: kindObject, Version: 1, PKLen: pkLen, Join: objectRow.Join,
+		VoteHooks: replica.VoteHooks[objectRow]{
+			Head:    func(o objectRow) replica.Head { return o.Winner.head() },
+			Decided: func(o objectRow) replica.Ballot { return o.Decided },
+			Decide:  objectRow.decide,
+			Lasted:  func(o objectRow) replica.Position { return o.Lasted },
+		},
+		ListHooks: replica.ListHooks[objectRow]{
+			Live:    func(o objectRow) bool { return o.Winner.exists() },
+			Project: objectRow.project, Summary: summary,
+		},
+		PartHooks: replica.PartHooks[objectRow]{
+			Parts: func(reader *replica.Reader, at replica.Address, o objectRow, f func(replica.Row)) (bool, error) {
+				return r.contentOf(reader, at.Sort, o.Winner, f)
+			},
+		},
+		GCHooks: replica.GCHooks[objectRow]{
+			Newest: objectRow.newest, Oldest: objectRow.oldest, Tombstone: objectRow.spent,
+			OnCollect: r.yielded,
+		},
+		TxHooks: replica.TxHooks[objectRow]{
+			Validate: r.admitObject, OnMerge: r.supersede,
+			OnRepair: func(tx *replica.Tx, at replica.Address, _ *objectRow) error {
+				return r.leftOver(tx, at.Sort)
+			},
+			Verify: func(reader *replica.Reader, at replica.Address, o objectRow) error {
+				return r.verifyObject(reader, at.Sort, o)
+			},
+		},
+		SpaceHooks: replica.SpaceHooks[objectRow]{Usage: usageOfObject},
+	})
 }
 
 // contentOf calls f for the content rows of a version that are here.

@@ -178,22 +178,36 @@ func (r *restamped) rows(s *Store, k Key, v version) (rows []replica.Row, err er
 func (r *Rows) registerVersions(to *replica.Registry) {
 	r.versions = replica.Register(to, replica.Def[objectRow]{ID: replica.Version, Name: "version",
 		Kind: kindVersion, Version: 1, PKLen: pkLen, Join: objectRow.joinVersion,
-		Last:    func(o objectRow) replica.Head { return o.Winner.head() },
-		Decided: func(o objectRow) replica.Ballot { return o.Decided }, Decide: objectRow.decide,
-		Live: func(o objectRow) bool { return o.Winner.kept() }, Foldable: keyLen,
-		Project: objectRow.project, Summary: versionSummary, Usage: usageOfVersion,
-		Newest: objectRow.newest, Oldest: objectRow.oldest, Tombstone: objectRow.spent,
-		Validate: r.admitVersion, OnMerge: r.supersedeVersion, OnCollect: r.versionYielded,
-		Parts: func(reader *replica.Reader, at replica.Address, o objectRow, f func(replica.Row)) (bool, error) {
-			return r.contentOf(reader, []byte(keyOf(at.Sort)), o.Winner, f)
+		VoteHooks: replica.VoteHooks[objectRow]{
+			Last:    func(o objectRow) replica.Head { return o.Winner.head() },
+			Decided: func(o objectRow) replica.Ballot { return o.Decided },
+			Decide:  objectRow.decide,
 		},
-		Verify: func(reader *replica.Reader, at replica.Address, o objectRow) error {
-			return r.verifyObject(reader, []byte(keyOf(at.Sort)), o)
+		ListHooks: replica.ListHooks[objectRow]{
+			Live:    func(o objectRow) bool { return o.Winner.kept() },
+			Project: objectRow.project, Summary: versionSummary, Foldable: keyLen,
 		},
-		OnRepair: func(tx *replica.Tx, at replica.Address, is *objectRow) error {
-			r.versions.SetFlag(tx, at.Sort, is != nil && is.Winner.Pending)
-			return r.leftOver(tx, []byte(keyOf(at.Sort)))
-		}})
+		PartHooks: replica.PartHooks[objectRow]{
+			Parts: func(reader *replica.Reader, at replica.Address, o objectRow, f func(replica.Row)) (bool, error) {
+				return r.contentOf(reader, []byte(keyOf(at.Sort)), o.Winner, f)
+			},
+		},
+		GCHooks: replica.GCHooks[objectRow]{
+			Newest: objectRow.newest, Oldest: objectRow.oldest, Tombstone: objectRow.spent,
+			OnCollect: r.versionYielded,
+		},
+		TxHooks: replica.TxHooks[objectRow]{
+			Validate: r.admitVersion, OnMerge: r.supersedeVersion,
+			OnRepair: func(tx *replica.Tx, at replica.Address, is *objectRow) error {
+				r.versions.SetFlag(tx, at.Sort, is != nil && is.Winner.Pending)
+				return r.leftOver(tx, []byte(keyOf(at.Sort)))
+			},
+			Verify: func(reader *replica.Reader, at replica.Address, o objectRow) error {
+				return r.verifyObject(reader, []byte(keyOf(at.Sort)), o)
+			},
+		},
+		SpaceHooks: replica.SpaceHooks[objectRow]{Usage: usageOfVersion},
+	})
 }
 
 // versionSummary is summary for rows of versions, of which listings show delete markers, too.

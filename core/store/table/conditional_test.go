@@ -43,10 +43,13 @@ var kindLock = codec.Register(0xf8, 1, "lock")
 
 func lockDef() replica.Def[lock] {
 	return replica.Def[lock]{ID: 204, Name: "lock", Kind: kindLock, Version: 1, PKLen: 1, Join: lock.Join,
-		Head: func(l lock) replica.Head { return l.Head }, Newest: lock.newest,
-		Tombstone: func(l lock) bool { return l.Holder == 0 },
-		Decided:   func(l lock) replica.Ballot { return l.Decided },
-		Decide:    func(l lock, b replica.Ballot) lock { l.Decided = b; return l }}
+		VoteHooks: replica.VoteHooks[lock]{
+			Head:    func(l lock) replica.Head { return l.Head },
+			Decided: func(l lock) replica.Ballot { return l.Decided },
+			Decide:  func(l lock, b replica.Ballot) lock { l.Decided = b; return l },
+		},
+		GCHooks: replica.GCHooks[lock]{Newest: lock.newest, Tombstone: func(l lock) bool { return l.Holder == 0 }},
+	}
 }
 
 var lockRow = replica.RowQuery{Table: 204, PK: markPK, Sort: []byte("k"), Query: replica.Query{Name: "lock",

@@ -39,8 +39,12 @@ var kindCell = codec.Register(0xf7, 1, "cell")
 
 func cellDef() replica.Def[cell] {
 	return replica.Def[cell]{ID: 203, Name: "cell", Kind: kindCell, Version: 1, PKLen: 1, Join: cell.Join,
-		Head: cell.head, Newest: cell.stamp,
-		Tombstone: func(c cell) bool { return c.Write >= wiped }}
+		VoteHooks: replica.VoteHooks[cell]{Head: cell.head},
+		GCHooks: replica.GCHooks[cell]{
+			Newest:    cell.stamp,
+			Tombstone: func(c cell) bool { return c.Write >= wiped },
+		},
+	}
 }
 
 // wiped is the least id of writes that delete the cell.

@@ -41,9 +41,12 @@ var markPK = []byte("p")
 
 func markDef() replica.Def[mark] {
 	return replica.Def[mark]{ID: 200, Name: "mark", Kind: kindMark, Version: 1, PKLen: 1, Join: mark.Join,
-		Live:    func(m mark) bool { return !m.Dead },
-		Data:    func(m mark) bool { return m.Pad != nil },
-		Project: func(m mark) mark { m.Pad = nil; return m }}
+		ListHooks: replica.ListHooks[mark]{
+			Live:    func(m mark) bool { return !m.Dead },
+			Project: func(m mark) mark { m.Pad = nil; return m },
+		},
+		SpaceHooks: replica.SpaceHooks[mark]{Data: func(m mark) bool { return m.Pad != nil }},
+	}
 }
 
 // marks are the rows of a replica, by sort key.

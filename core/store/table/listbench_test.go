@@ -40,11 +40,14 @@ func objectDef() replica.Def[object] {
 			}
 			return a
 		},
-		Live: func(o object) bool { return o.Winner.State == 1 },
-		Project: func(o object) object {
-			o.Winner.Headers, o.Winner.Blocks, o.Marks = nil, nil, nil
-			return o
-		}}
+		ListHooks: replica.ListHooks[object]{
+			Live: func(o object) bool { return o.Winner.State == 1 },
+			Project: func(o object) object {
+				o.Winner.Headers, o.Winner.Blocks, o.Marks = nil, nil, nil
+				return o
+			},
+		},
+	}
 }
 
 func summary(dst, row []byte) ([]byte, bool, error) {

@@ -50,7 +50,8 @@ var (
 
 func markDef(id replica.ID, name string) replica.Def[mark] {
 	return replica.Def[mark]{ID: id, Name: name, Kind: kindMark, Version: 1, PKLen: 1, Join: mark.join,
-		Data: func(m mark) bool { return m.Pad != nil }}
+		SpaceHooks: replica.SpaceHooks[mark]{Data: func(m mark) bool { return m.Pad != nil }},
+	}
 }
 
 // cluster has three nodes that only repair. Each has a replica of everything.

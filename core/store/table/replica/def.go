@@ -1,0 +1,138 @@
+package replica
+
+import (
+	"granary/core/lib/codec"
+	"granary/core/lib/hlc"
+	"granary/core/store/table/merkle"
+)
+
+// Def describes a table whose rows are values of type T. A minimal table sets ID, Name, Kind, Version, PKLen
+// and Join. Each embedded group of hooks enables one optional feature.
+//
+// Hooks must be deterministic. They may read and change only the transaction that they are given.
+type Def[T any] struct {
+	// ID identifies the table in keys and messages, and Name in errors and reports.
+	ID   ID
+	Name string
+	// Kind and Version label the encoding of stored rows; see package codec.
+	Kind    codec.Kind
+	Version uint8
+	// PKLen is the length of the partition key in bytes.
+	PKLen int
+	// Global replicates every row to every node. The partition key is then GlobalPK.
+	Global bool
+	// Derived marks rows that depend on other rows: they are parts (see PartHooks), or a replica wrote them
+	// while merging another row. Anti-entropy does not compare them separately.
+	Derived bool
+	// Join returns the least upper bound of two rows. It must be commutative, associative and idempotent, and
+	// may reuse its arguments.
+	Join func(a, b T) T
+	// Stamp returns the newest timestamp that a later change of the row must exceed. It may be nil if there
+	// is no such timestamp, or if Newest, Head or Last returns it.
+	Stamp func(T) hlc.Stamp
+
+	VoteHooks[T]
+	ListHooks[T]
+	PartHooks[T]
+	GCHooks[T]
+	TxHooks[T]
+	SpaceHooks[T]
+}
+
+// VoteHooks let replicas agree on the order of the writes of a row. Head alone enables voting on plain writes
+// (see package quorum). Conditional writes need Decided, Decide, and either Head or Last.
+type VoteHooks[T any] struct {
+	// Head returns the position of the row's state in the order that replicas vote on.
+	Head func(T) Head
+	// Last returns the head of the last conditional write, in a table without Head. In such a table a plain
+	// write does not replace the conditional one: both are kept.
+	Last func(T) Head
+	// Decided returns the highest completed ballot: any state that it or a lower ballot decided is in the
+	// row, or older than the row. Decide returns the row with that ballot raised.
+	Decided func(T) Ballot
+	Decide  func(T, Ballot) T
+	// Lasted returns the position of the newest lasting proposal that was decided. Join must preserve it,
+	// like Decided, when a plain write replaces the state. It is nil in a table without lasting proposals.
+	Lasted func(T) Position
+}
+
+// ListHooks select the rows and fields that appear in listings. Without them a listing returns every row in
+// full.
+type ListHooks[T any] struct {
+	// Live reports whether listings include the row.
+	Live func(T) bool
+	// Project clears the fields that listings omit. Replicas project before the coordinator joins, so Project
+	// must keep the fields that Join and Live depend on, in particular timestamps and IDs:
+	// Join(Project(a), Project(b)) and Join(a, b) must look the same in a listing.
+	Project func(T) T
+	// Summary is an optional fast path for Live and Project that works on the encoded row; see Pick and
+	// PickUint. It appends to dst exactly the encoding of Project's result.
+	Summary func(dst, row []byte) (projected []byte, live bool, err error)
+	// Foldable returns the length of the leading part of a sort key in which listings search for delimiters;
+	// the default is the whole key. If a prefix lies in the foldable part of one sort key, it must do so in
+	// every sort key that begins with it.
+	Foldable func(sort []byte) int
+	// Skip hides rows that are parts of another row. It returns nil if listings may include the sort key, and
+	// otherwise the greater sort key at which they continue. It does not depend on values, so all replicas
+	// skip the same rows.
+	Skip func(sort []byte) []byte
+}
+
+// PartHooks tie a row to its parts: rows of Derived tables with the same partition key, such as the content of
+// an object. Parts are replicated before their row in the same batch, and the row's digest covers them.
+type PartHooks[T any] struct {
+	// Parts calls f for each part of a row that this replica stores. whole reports whether none is missing.
+	Parts func(r *Reader, at Address, v T, f func(Row)) (whole bool, err error)
+	// PartOf is the inverse of Parts, and is set on the table of the parts. It returns the row that needs the
+	// part at an address; needed is false if there is none.
+	PartOf func(r *Reader, at Address) (table ID, sort []byte, needed bool, err error)
+}
+
+// GCHooks enable the garbage collection of tombstones. Newest and Tombstone must be set together; without them
+// rows are never collected.
+type GCHooks[T any] struct {
+	// Newest returns the newest timestamp in a row. A join must never be older than its arguments.
+	Newest func(T) hlc.Stamp
+	// Oldest returns the oldest timestamp in a row. It defaults to Newest.
+	Oldest func(T) hlc.Stamp
+	// Tombstone reports whether the row only records a deletion, and so may be removed once it is old enough.
+	Tombstone func(T) bool
+	// Above returns the part of a row that is newer than a GC watermark, and whether there is any. That part
+	// survives where a tombstone up to the watermark was already collected. By default a row survives in full
+	// if its oldest timestamp is newer than the watermark, and is dropped otherwise.
+	Above func(T, hlc.Stamp) (above T, left bool)
+	// Retain reports whether other rows of this replica still need a tombstone, which postpones its removal.
+	Retain func(r *Reader, at Address, v T) (bool, error)
+	// OnCollect runs in the transaction that removes a collected row. It may merge a part of the row again,
+	// which the next transaction then removes.
+	OnCollect func(tx *Tx, at Address, old T) error
+}
+
+// TxHooks enforce a table's constraints and keep dependent rows up to date. Each is optional, and runs in the
+// transaction that changes or checks the row.
+type TxHooks[T any] struct {
+	// Validate may reject a coordinator's write before it is merged. old is nil if the row does not exist.
+	// Rows from other replicas are never rejected.
+	Validate func(tx *Tx, at Address, old *T, in T) error
+	// OnMerge runs after in, from any sender, was merged into old (nil for a new row) to give joined.
+	OnMerge func(tx *Tx, at Address, old *T, in, joined T) error
+	// OnRepair runs after an unreadable row was replaced by is, or removed if is is nil. The old value and
+	// the effects of OnMerge for it are unknown. If another row is unreadable too, OnRepair may return its
+	// ErrUnreadable, and the repair of that row completes the work.
+	OnRepair func(tx *Tx, at Address, is *T) error
+	// OnMove runs after the removal of a row that a layout migration has moved to other nodes. was is zero if
+	// the row was unreadable.
+	OnMove func(tx *Tx, at Address, was T) error
+	// Verify checks the invariants of a stored row that its encoding does not enforce. Check calls it.
+	Verify func(r *Reader, at Address, v T) error
+}
+
+// SpaceHooks account for the storage that rows use. Each is optional.
+type SpaceHooks[T any] struct {
+	// Data reports whether a row carries content that occupies space permanently. Such rows, from any sender,
+	// are rejected while StoreConfig.Room returns an error.
+	Data func(T) bool
+	// Usage returns the counters that an encoded row contributes to Store.LocalUsage. It runs on every change,
+	// so it should extract fields with PickUint instead of decoding the row.
+	Usage func(sort, row []byte) merkle.Usage
+}
