@@ -182,8 +182,8 @@ func TestCopyOfMany(t *testing.T) {
 		w.within(t, func(ctx context.Context) error {
 			return w.On(ctx, w.up(), func(ctx context.Context, n *node.Node) error {
 				return rt.Each(ctx, n.Env(), "put", 50, many, func(ctx context.Context, i int) error {
-					_, err := n.Objects().Put(ctx, b.ID, object.Key(fmt.Sprintf("%04d", i)), nil, 1,
-						letter{strings.NewReader("x")})
+					_, err := n.Objects().Put(ctx, &b, object.Key(fmt.Sprintf("%04d", i)), nil, 1,
+						letter{strings.NewReader("x")}, object.WriteOptions{})
 					return err
 				})
 			})

@@ -28,7 +28,8 @@ func (plain) SSEC() *ssec.Key { return nil }
 
 func putPlain(ctx context.Context, n *node.Node, b bucket.BucketID) error {
 	data := []byte("content")
-	_, err := n.Objects().Put(ctx, b, "key", nil, int64(len(data)), plain{bytes.NewReader(data)})
+	_, err := n.Objects().Put(ctx, &bucket.Bucket{ID: b}, "key", nil, int64(len(data)),
+		plain{bytes.NewReader(data)}, object.WriteOptions{})
 	return err
 }
 
@@ -174,7 +175,7 @@ func TestDeletionEndsUploads(t *testing.T) {
 	}
 	err := w.Do(time.Minute, func(ctx context.Context) error {
 		if err := w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			if id, err = n.Objects().CreateUpload(ctx, b.ID, "key", nil, "", "", nil); err != nil {
+			if id, err = n.Objects().CreateUpload(ctx, b.ID, "key", nil, "", "", nil, object.Lock{}); err != nil {
 				return err
 			}
 			return part(ctx, n)

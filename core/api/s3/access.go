@@ -97,7 +97,6 @@ func (c *call) enterBucket() error {
 	if err := c.takeVersion(); err != nil {
 		return err
 	}
-	c.ctx = object.WithVersioning(c.ctx, b.Versioning)
 	return c.setConsistency()
 }
 

@@ -23,7 +23,7 @@ func (c *call) completeUpload() error {
 		return err
 	}
 	whole.keyed = c.ssec != nil
-	o := object.CompleteOptions{Size: -1, SSEC: c.ssec}
+	o := object.CompleteOptions{Size: -1, SSEC: c.ssec, Condition: c.write.Condition}
 	o.Combine = func(up object.UploadInfo, parts []object.PartInfo) (object.Sums, error) {
 		if up.Lock.Mode != bucket.NoRetention { // the maximum may have been lowered since the upload began
 			if err := c.h.buckets.CheckRetention(&c.bucket, up.Lock.Date()); err != nil {
@@ -50,10 +50,9 @@ func (c *call) completeUpload() error {
 	if err := c.admit(c.key, 1, 0); err != nil { // its parts count already
 		return err
 	}
-	c.ctx = object.WithLock(c.ctx, c.defaultLock())
 	var info object.Info
 	err = c.keepAlive(func() (err error) {
-		info, err = c.h.objects.Complete(c.ctx, c.bucket.ID, c.key, id, o)
+		info, err = c.h.objects.Complete(c.ctx, &c.bucket, c.key, id, o)
 		return err
 	})
 	if err != nil {

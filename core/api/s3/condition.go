@@ -136,16 +136,16 @@ func (c *call) writeCondition() error {
 	if err := c.checkImported(&c.bucket, c.key); err != nil {
 		return err
 	}
-	c.ctx = object.WithCondition(c.ctx, k)
+	c.write.Condition = k
 	if c.opID != opPutObject {
 		return nil
 	}
-	return c.h.objects.CheckCondition(c.ctx, c.bucket.ID, c.key)
+	return c.h.objects.CheckCondition(c.ctx, c.bucket.ID, c.key, k)
 }
 
 // failedCondition names the header of a write whose condition does not hold. s3fs reads that in the error.
 func (c *call) failedCondition() string {
-	if k, _ := object.ConditionOf(c.ctx); k.Absent {
+	if c.write.Condition.Absent {
 		return "If-None-Match"
 	}
 	return "If-Match"

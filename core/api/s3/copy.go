@@ -108,7 +108,7 @@ func (c *call) copyObject() error {
 	if err != nil {
 		return err
 	}
-	if err := c.takeLock(c.defaultLock()); err != nil {
+	if err := c.takeLock(); err != nil {
 		return err
 	}
 	replaced, err := c.replacedHeaders()
@@ -133,10 +133,10 @@ func (c *call) copyObject() error {
 	}
 	var info object.Info
 	err = c.copying(use, func(ctx context.Context) (err error) {
-		info, err = c.h.objects.Copy(ctx, c.bucket.ID, c.key, src, headers)
+		info, err = c.h.objects.Copy(ctx, &c.bucket, c.key, src, headers, c.write)
 		if errors.Is(err, auth.ErrUnknownAlgorithm) { // the content must be read
 			c.recomputeAs(algo, &src)
-			info, err = c.h.objects.Copy(ctx, c.bucket.ID, c.key, src, headers)
+			info, err = c.h.objects.Copy(ctx, &c.bucket, c.key, src, headers, c.write)
 		}
 		return err
 	})

@@ -156,7 +156,8 @@ func (f fakeBuckets) SetLifecycle(_ context.Context, b bucket.Bucket, rules life
 }
 
 // SetTags is that of objects; fakeBuckets has the one of buckets.
-func (s *fakeStore) SetTags(_ context.Context, b bucket.BucketID, k object.Key, version, tags string) error {
+func (s *fakeStore) SetTags(_ context.Context, in *bucket.Bucket, k object.Key, version, tags string) error {
+	b := in.ID
 	defer s.lock()()
 	o, err := s.find(b, k, version)
 	if err == nil {

@@ -18,8 +18,9 @@ import (
 
 func (s *fakeStore) stamp() hlc.Stamp { return hlc.At(s.now()) }
 
-func (s *fakeStore) Put(ctx context.Context, b bucket.BucketID, k object.Key, h []object.Header, size int64,
-	body object.Body) (object.Info, error) {
+func (s *fakeStore) Put(_ context.Context, in *bucket.Bucket, k object.Key, h []object.Header, size int64,
+	body object.Body, opts object.WriteOptions) (object.Info, error) {
+	b := in.ID
 	data, sums, err := readBody(body, size)
 	if err != nil {
 		return object.Info{}, err
@@ -28,7 +29,7 @@ func (s *fakeStore) Put(ctx context.Context, b bucket.BucketID, k object.Key, h 
 	if s.fail != nil {
 		return object.Info{}, s.fail
 	}
-	if err := s.allowed(ctx, b, k); err != nil {
+	if err := s.allowed(b, k, opts.Condition); err != nil {
 		return object.Info{}, err
 	}
 	o := &fakeObject{data: data, key: body.SSEC(), info: object.Info{Key: k, Stamp: s.stamp(),
@@ -144,15 +145,14 @@ func (s *fakeStore) Head(_ context.Context, b bucket.BucketID, k object.Key, ver
 	return o.info, nil
 }
 
-func (s *fakeStore) CheckCondition(ctx context.Context, b bucket.BucketID, k object.Key) error {
+func (s *fakeStore) CheckCondition(_ context.Context, b bucket.BucketID, k object.Key, c object.Condition) error {
 	defer s.lock()()
-	return s.allowed(ctx, b, k)
+	return s.allowed(b, k, c)
 }
 
 // allowed judges the condition of a write.
-func (s *fakeStore) allowed(ctx context.Context, b bucket.BucketID, k object.Key) error {
-	c, ok := object.ConditionOf(ctx)
-	if !ok {
+func (s *fakeStore) allowed(b bucket.BucketID, k object.Key, c object.Condition) error {
+	if !c.IsSet() {
 		return nil
 	}
 	etag := ""
@@ -162,23 +162,24 @@ func (s *fakeStore) allowed(ctx context.Context, b bucket.BucketID, k object.Key
 	return c.Judge(k, etag)
 }
 
-func (s *fakeStore) remove(ctx context.Context, b bucket.BucketID, k object.Key) error {
+func (s *fakeStore) remove(b bucket.BucketID, k object.Key, c object.Condition) error {
 	defer s.lock()()
 	if s.fail != nil {
 		return s.fail
 	}
-	if err := s.allowed(ctx, b, k); err != nil {
+	if err := s.allowed(b, k, c); err != nil {
 		return err
 	}
 	delete(s.objects[b], k)
 	return nil
 }
 
-func (s *fakeStore) Remove(ctx context.Context, b bucket.BucketID, all []object.Removal) []object.Removed {
+func (s *fakeStore) Remove(_ context.Context, in *bucket.Bucket, all []object.Removal) []object.Removed {
+	b := in.ID
 	done := make([]object.Removed, len(all))
 	for i, r := range all {
 		if r.Version == "" {
-			done[i].Err = s.remove(ctx, b, r.Key)
+			done[i].Err = s.remove(b, r.Key, r.Condition)
 		} else {
 			done[i].Err = object.ErrNoSuchVersion
 		}
@@ -278,8 +279,9 @@ func fold(keys []string, prefix, delimiter, after string, most int, key, common 
 	return false
 }
 
-func (s *fakeStore) Copy(_ context.Context, b bucket.BucketID, k object.Key, src object.CopySource,
-	h *[]object.Header) (object.Info, error) {
+func (s *fakeStore) Copy(_ context.Context, in *bucket.Bucket, k object.Key, src object.CopySource,
+	h *[]object.Header, _ object.WriteOptions) (object.Info, error) {
+	b := in.ID
 	defer s.lock()()
 	from, err := s.find(src.Bucket, src.Key, src.Version)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 )
 
 func (s *fakeStore) CreateUpload(_ context.Context, b bucket.BucketID, k object.Key, h []object.Header,
-	algo, typ string, key *ssec.Key) (object.UploadID, error) {
+	algo, typ string, key *ssec.Key, _ object.Lock) (object.UploadID, error) {
 	defer s.lock()()
 	s.seq++
 	var id object.UploadID
@@ -90,12 +90,13 @@ func (s *fakeStore) CopyPart(ctx context.Context, b bucket.BucketID, k object.Ke
 	return s.addPart(b, k, u, n, data, body.SSEC(), sums)
 }
 
-func (s *fakeStore) Complete(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID,
+func (s *fakeStore) Complete(_ context.Context, in *bucket.Bucket, k object.Key, u object.UploadID,
 	o object.CompleteOptions) (object.Info, error) {
+	b := in.ID
 	defer s.lock()()
 	up, err := s.upload(b, k, u)
 	if err == nil {
-		err = s.allowed(ctx, b, k)
+		err = s.allowed(b, k, o.Condition)
 	}
 	if err != nil {
 		return object.Info{}, err

@@ -149,7 +149,7 @@ func (c *call) postObject() error {
 	if err != nil {
 		return err
 	}
-	if err := c.takeLock(c.defaultLock()); err != nil {
+	if err := c.takeLock(); err != nil {
 		return err
 	}
 	spec, err := auth.NewBodySpec(&auth.Request{Header: c.fields, ContentLength: -1}, auth.Payload{})
@@ -169,7 +169,7 @@ func (c *call) postObject() error {
 	if err := c.admitObject(headers, most); err != nil {
 		return err
 	}
-	info, err := c.h.objects.Put(c.ctx, c.bucket.ID, c.key, headers, -1, c.body)
+	info, err := c.h.objects.Put(c.ctx, &c.bucket, c.key, headers, -1, c.body, c.write)
 	if err != nil {
 		return c.body.blame(err)
 	}

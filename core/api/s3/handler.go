@@ -152,6 +152,8 @@ type call struct {
 
 	ssec, sourceSSEC *ssec.Key // the customer's keys of the object and of a copy's source
 
+	write object.WriteOptions // the condition and the object lock that the request specifies
+
 	atRest bool // the nodes encrypt the object, and the answer says so
 
 	running bool // all checks before the operation are passed

@@ -22,17 +22,16 @@ import (
 type Objects interface {
 	// Put stores an object after body has ended with io.EOF and its Sums are correct. Size is -1 when
 	// unknown.
-	Put(ctx context.Context, b bucket.BucketID, k object.Key, headers []object.Header, size int64,
-		body object.Body) (object.Info, error)
-	// CheckCondition refuses a write whose condition does not hold, before its content is read. See
-	// object.WithCondition.
-	CheckCondition(ctx context.Context, b bucket.BucketID, k object.Key) error
+	Put(ctx context.Context, b *bucket.Bucket, k object.Key, headers []object.Header, size int64,
+		body object.Body, opts object.WriteOptions) (object.Info, error)
+	// CheckCondition rejects a write early, before its content is read, if its condition does not hold.
+	CheckCondition(ctx context.Context, b bucket.BucketID, k object.Key, c object.Condition) error
 	// Get finds an object for reading. The caller closes it.
 	Get(ctx context.Context, b bucket.BucketID, k object.Key, o object.GetOptions) (Object, error)
 	// Head describes an object, or a version of it if version is not empty.
 	Head(ctx context.Context, b bucket.BucketID, k object.Key, version string) (object.Info, error)
 	// Remove deletes objects and versions; a missing one is no error.
-	Remove(ctx context.Context, b bucket.BucketID, all []object.Removal) []object.Removed
+	Remove(ctx context.Context, b *bucket.Bucket, all []object.Removal) []object.Removed
 	// SetRetention changes until when a version is retained, and SetHold its legal hold; of the object as it
 	// is if version is empty.
 	SetRetention(ctx context.Context, b bucket.BucketID, k object.Key, version string, l object.Lock,
@@ -42,17 +41,17 @@ type Objects interface {
 	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.Page, error)
 	// SetTags replaces the tags of an object, or of one of its versions if version is not empty. They have
 	// the form of object.HeaderTagging; empty removes them.
-	SetTags(ctx context.Context, b bucket.BucketID, k object.Key, version, tags string) error
+	SetTags(ctx context.Context, b *bucket.Bucket, k object.Key, version, tags string) error
 	// ListVersions returns a page of a listing of versions.
 	ListVersions(ctx context.Context, b bucket.BucketID, q object.VersionsQuery) (object.VersionsPage, error)
 	// Copy stores the source under another key. Headers replace those of the source unless nil.
-	Copy(ctx context.Context, b bucket.BucketID, k object.Key, src object.CopySource,
-		headers *[]object.Header) (object.Info, error)
+	Copy(ctx context.Context, b *bucket.Bucket, k object.Key, src object.CopySource,
+		headers *[]object.Header, opts object.WriteOptions) (object.Info, error)
 
 	// CreateUpload begins a multipart upload. Algo and typ are those of its checksums, "" for none; key is
 	// the customer's, nil for none.
 	CreateUpload(ctx context.Context, b bucket.BucketID, k object.Key, headers []object.Header,
-		algo, typ string, key *ssec.Key) (object.UploadID, error)
+		algo, typ string, key *ssec.Key, lock object.Lock) (object.UploadID, error)
 	// PutPart stores part n, in place of an earlier part n.
 	PutPart(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int, size int64,
 		body object.Body) (object.PartInfo, error)
@@ -60,7 +59,7 @@ type Objects interface {
 	CopyPart(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int,
 		src object.CopySource) (object.PartInfo, error)
 	// Complete creates the object from its parts. A repetition with the same parts returns the same object.
-	Complete(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID,
+	Complete(ctx context.Context, b *bucket.Bucket, k object.Key, u object.UploadID,
 		o object.CompleteOptions) (object.Info, error)
 	// Abort ends an upload and drops its parts.
 	Abort(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID) error

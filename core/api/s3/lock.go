@@ -31,9 +31,9 @@ func errNoLock() error {
 	return refuse("InvalidRequest", "Bucket is missing Object Lock Configuration")
 }
 
-// takeLock reads the lock that the request asks for, l unless it names one. The next write of an object gets
-// it.
-func (c *call) takeLock(l object.Lock) error {
+// takeLock validates the object lock headers of the request and stores the lock in c.write.
+func (c *call) takeLock() error {
+	var l object.Lock
 	mode, until := c.fields.Get(headerLockMode), c.fields.Get(headerLockUntil)
 	hold := c.fields.Get(headerLegalHold)
 	asked := mode != "" || until != "" || hold != ""
@@ -66,9 +66,7 @@ func (c *call) takeLock(l object.Lock) error {
 			return err
 		}
 	}
-	if l != (object.Lock{}) {
-		c.ctx = object.WithLock(c.ctx, l)
-	}
+	c.write.Lock = l
 	return nil
 }
 
@@ -84,14 +82,6 @@ func (c *call) retention(mode bucket.RetentionMode, until string) (l object.Lock
 			"The retain until date must be in the future!")
 	}
 	return object.Lock{Mode: mode, Until: date.UnixMilli()}, nil
-}
-
-// defaultLock returns the bucket's default retention, for a version that is written now.
-func (c *call) defaultLock() (l object.Lock) {
-	if d := c.bucket.ObjectLock; d != nil && d.Mode != bucket.NoRetention {
-		l.Mode, l.Until = d.Mode, d.Until(c.h.env.Wall()).UnixMilli()
-	}
-	return l
 }
 
 // bypasses reports whether the request may ignore a version's retention in governance mode, and wants to.

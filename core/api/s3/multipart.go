@@ -22,14 +22,14 @@ func (c *call) createUpload() error {
 	if err != nil {
 		return err
 	}
-	if err := c.takeLock(object.Lock{}); err != nil {
+	if err := c.takeLock(); err != nil {
 		return err
 	}
 	if err := c.admit("", 0, object.EstimateCharge(c.key, headers)); err != nil {
 		return err
 	}
 	id, err := c.h.objects.CreateUpload(c.ctx, c.bucket.ID, c.key, headers, algo.String(), typ.String(),
-		c.ssec)
+		c.ssec, c.write.Lock)
 	if err != nil {
 		return err
 	}

@@ -84,12 +84,12 @@ type slowStore struct {
 	takes time.Duration
 }
 
-func (s slowStore) Copy(ctx context.Context, b bucket.BucketID, k object.Key, src object.CopySource,
-	h *[]object.Header) (object.Info, error) {
+func (s slowStore) Copy(ctx context.Context, b *bucket.Bucket, k object.Key, src object.CopySource,
+	h *[]object.Header, opts object.WriteOptions) (object.Info, error) {
 	if err := s.env.Sleep(ctx, s.takes); err != nil {
 		return object.Info{}, err
 	}
-	return s.fakeStore.Copy(ctx, b, k, src, h)
+	return s.fakeStore.Copy(ctx, b, k, src, h, opts)
 }
 
 // TestKeepAlive checks that a client gets a byte every few seconds during a long request, and then the result

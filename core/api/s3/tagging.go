@@ -175,7 +175,7 @@ func (c *call) setTags(tags tagging.Set, status int) error {
 	if err := c.admitTags(tags.String()); err != nil {
 		return err
 	}
-	if err := c.h.objects.SetTags(c.ctx, c.bucket.ID, c.key, c.version, tags.String()); err != nil {
+	if err := c.h.objects.SetTags(c.ctx, &c.bucket, c.key, c.version, tags.String()); err != nil {
 		return err
 	}
 	if c.version != "" {

@@ -23,7 +23,7 @@ func (c *call) putObject() error {
 	if err != nil {
 		return err
 	}
-	if err := c.takeLock(c.defaultLock()); err != nil {
+	if err := c.takeLock(); err != nil {
 		return err
 	}
 	body, err := c.content(fullObject)
@@ -33,7 +33,7 @@ func (c *call) putObject() error {
 	if err := c.admitObject(headers, body.size); err != nil {
 		return err
 	}
-	info, err := c.h.objects.Put(c.ctx, c.bucket.ID, c.key, headers, body.size, body)
+	info, err := c.h.objects.Put(c.ctx, &c.bucket, c.key, headers, body.size, body, c.write)
 	if err != nil {
 		return body.blame(err)
 	}
@@ -46,7 +46,7 @@ func (c *call) putObject() error {
 
 // deleteObject answers DeleteObject. A missing object is an error only under a condition.
 func (c *call) deleteObject() error {
-	if _, ok := object.ConditionOf(c.ctx); ok && c.version != "" {
+	if c.write.Condition.IsSet() && c.version != "" {
 		return errVersionCondition()
 	}
 	release, err := c.admitMarker(c.ctx, c.key, c.version)
@@ -54,8 +54,8 @@ func (c *call) deleteObject() error {
 		return err
 	}
 	defer release()
-	done := c.h.objects.Remove(c.ctx, c.bucket.ID, []object.Removal{{Key: c.key, Version: c.version,
-		Bypass: c.bypasses(c.key, c.version)}})[0]
+	done := c.h.objects.Remove(c.ctx, &c.bucket, []object.Removal{{Key: c.key, Version: c.version,
+		Bypass: c.bypasses(c.key, c.version), Condition: c.write.Condition}})[0]
 	if done.Err != nil {
 		if f := classify(done.Err, true); f.name != "NoSuchKey" || len(c.fields["If-Match"]) > 0 {
 			return done.Err
@@ -135,7 +135,8 @@ type deletion struct {
 
 // removal is what the store must delete.
 func (c *call) removal(o versionOf) object.Removal {
-	r := object.Removal{Key: object.Key(o.key), Version: versionIn(&c.bucket, o.version)}
+	r := object.Removal{Key: object.Key(o.key), Version: versionIn(&c.bucket, o.version),
+		Condition: object.Condition{ETag: o.etag}}
 	r.Bypass = r.Version != "" && c.bypasses(r.Key, r.Version)
 	return r
 }
@@ -149,7 +150,7 @@ func (c *call) deletePlain(list *deleteList, which []int, done []deletion) {
 	for n, i := range which {
 		all[n] = c.removal(list.objects[i])
 	}
-	for n, r := range c.h.objects.Remove(c.ctx, c.bucket.ID, all) {
+	for n, r := range c.h.objects.Remove(c.ctx, &c.bucket, all) {
 		done[which[n]].Removed = r
 		if r.Err == nil {
 			continue
@@ -168,8 +169,7 @@ func (c *call) deleteMatching(list *deleteList, which []int, done []deletion) {
 	_ = rt.Each(c.ctx, c.h.env, "delete object", matchTasks, len(which), func(ctx context.Context,
 		n int) error {
 		o := list.objects[which[n]]
-		ctx = object.WithCondition(ctx, object.Condition{ETag: o.etag})
-		r := c.h.objects.Remove(ctx, c.bucket.ID, []object.Removal{c.removal(o)})[0]
+		r := c.h.objects.Remove(ctx, &c.bucket, []object.Removal{c.removal(o)})[0]
 		if done[which[n]].Removed = r; r.Err != nil {
 			done[which[n]].failure = classify(r.Err, true)
 		}

@@ -139,7 +139,7 @@ func TestAheadAfterAFailure(t *testing.T) {
 		err := a.do(func(ctx context.Context, s *Store) error {
 			body := &timedBody{n: a, parts: [][]byte{content(7, 1<<20), content(8, 1<<20)},
 				at: []time.Duration{0, 90 * time.Millisecond, 250 * time.Millisecond}}
-			_, err := s.Put(ctx, testBucket, "k", nil, 2<<20, body)
+			_, err := s.Put(ctx, plainBucket, "k", nil, 2<<20, body, WriteOptions{})
 			return err
 		})
 		c.run(5 * time.Second)

@@ -11,10 +11,10 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// amend changes what is said of an object, or of one of its versions if name is not empty. The version, its
-// content and its time stay. It is a conditional write: change sees the version that it changes, and nothing
-// comes in between. An object from before versioning is changed as the null version if the bucket has
-// versions now, or with asVersion.
+// amend changes the metadata of an object, or of one of its versions if name is not empty. The version ID, the
+// content and the modification time are preserved. It is a conditional write, so change sees exactly the state
+// that it replaces. With asVersion, an object written before versioning was enabled is changed as the null
+// version.
 //
 // Errors: ErrNoSuchKey, ErrNoSuchVersion, ErrBadKey, ErrBadVersion, *DeleteMarker, ErrLocked, ErrConflict,
 // *quorum.Error.
@@ -38,7 +38,7 @@ func (s *Store) amend(ctx context.Context, b bucket.BucketID, k Key, name string
 		switch {
 		case !guess.exists():
 			err = errPassed
-		case asVersion || guess.Kept != bucket.Unversioned || versioningOf(ctx) != bucket.Unversioned:
+		case asVersion || guess.Kept != bucket.Unversioned:
 			err = s.editVersion(ctx, e, change)
 		default:
 			err = s.amendObject(ctx, e, change)
@@ -167,6 +167,7 @@ func WithTagging(headers []Header, tags string) []Header {
 // of HeaderTagging; empty removes them.
 //
 // Errors and cost: as amend.
-func (s *Store) SetTags(ctx context.Context, b bucket.BucketID, k Key, name, tags string) error {
-	return s.amend(ctx, b, k, name, false, func(v *version) { v.Headers = WithTagging(v.Headers, tags) })
+func (s *Store) SetTags(ctx context.Context, b *bucket.Bucket, k Key, name, tags string) error {
+	versioned := b.Versioning != bucket.Unversioned
+	return s.amend(ctx, b.ID, k, name, versioned, func(v *version) { v.Headers = WithTagging(v.Headers, tags) })
 }

@@ -18,7 +18,7 @@ func TestAmend(t *testing.T) {
 		tag := func(n *testNode, want error, tags string) {
 			t.Helper()
 			err := n.do(func(ctx context.Context, s *Store) error {
-				return s.SetTags(ctx, testBucket, k, "", tags)
+				return s.SetTags(ctx, plainBucket, k, "", tags)
 			})
 			if !errors.Is(err, want) {
 				t.Fatalf("set tags: %v, want %v", err, want)
@@ -52,8 +52,8 @@ func TestAmend(t *testing.T) {
 			if _, err := put(ctx, s, "copy", content(4, 10)); err != nil {
 				return err
 			}
-			_, err := s.Copy(ctx, testBucket, "copy", CopySource{Bucket: testBucket, Key: k,
-				Check: func(Info) error { return nil }}, nil)
+			_, err := s.Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: k,
+				Check: func(Info) error { return nil }}, nil, WriteOptions{})
 			return err
 		})
 		a.wants("copy", data)
@@ -62,7 +62,7 @@ func TestAmend(t *testing.T) {
 			t.Errorf("a new object has %v", kept)
 		}
 		tag(b, nil, "c=")
-		a.must(func(ctx context.Context, s *Store) error { return s.Delete(ctx, testBucket, k) })
+		a.must(func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, k) })
 		tag(b, ErrNoSuchKey, "")
 		b.absent(k)
 		write(b, data)

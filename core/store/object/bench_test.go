@@ -16,8 +16,8 @@ func BenchmarkPut(b *testing.B) {
 			data := content(1, size)
 			loop(b, c.nodes[0], size, func(ctx context.Context, s *Store, i int) error {
 				data[0], data[1], data[2] = byte(i), byte(i>>8), byte(i>>16)
-				_, err := s.Put(ctx, testBucket, Key(fmt.Sprint("object", i%1000)), nil, int64(size),
-					newBody(data))
+				_, err := s.Put(ctx, plainBucket, Key(fmt.Sprint("object", i%1000)), nil, int64(size),
+					newBody(data), WriteOptions{})
 				return err
 			})
 		})

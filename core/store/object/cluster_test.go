@@ -286,7 +286,12 @@ func tagOf(data []byte) string {
 	return hex.EncodeToString(h[:8])
 }
 
-var testBucket = bucket.BucketID{7}
+var (
+	testBucket = bucket.BucketID{7}
+	// plainBucket and versionedBucket are the settings of testBucket as a writer may see them.
+	plainBucket     = &bucket.Bucket{ID: testBucket}
+	versionedBucket = &bucket.Bucket{ID: testBucket, Versioning: bucket.Versioned}
+)
 
 func content(seed byte, n int) []byte {
 	b := make([]byte, n)
@@ -298,7 +303,15 @@ func content(seed byte, n int) []byte {
 
 // put stores data and returns what Put does.
 func put(ctx context.Context, s *Store, k Key, data []byte) (Info, error) {
-	return s.Put(ctx, testBucket, k, nil, int64(len(data)), etagBody{bytes.NewReader(data), tagOf(data)})
+	return putWith(ctx, s, plainBucket, k, data, WriteOptions{})
+}
+
+func putWith(ctx context.Context, s *Store, b *bucket.Bucket, k Key, data []byte, o WriteOptions) (Info, error) {
+	return s.Put(ctx, b, k, nil, int64(len(data)), etagBody{bytes.NewReader(data), tagOf(data)}, o)
+}
+
+func deleteObject(ctx context.Context, s *Store, k Key) error {
+	return s.Remove(ctx, plainBucket, []Removal{{Key: k}})[0].Err
 }
 
 // get reads all of an object.

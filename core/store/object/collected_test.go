@@ -15,7 +15,7 @@ import (
 // remove deletes an object.
 func (n *testNode) remove(k Key) {
 	n.c.t.Helper()
-	n.must(func(ctx context.Context, s *Store) error { return s.Delete(ctx, testBucket, k) })
+	n.must(func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, k) })
 }
 
 // now is a node's time.

@@ -22,8 +22,9 @@ import (
 // Rounds: 2, and more for thousands of parts.
 // Errors: ErrNoSuchUpload, ErrUploadConflict, ErrInvalidPart, ErrPartOrder, ErrPartTooSmall, those of
 // Combine, *quorum.Error.
-func (s *Store) Complete(ctx context.Context, b bucket.BucketID, k Key, id UploadID, o CompleteOptions) (Info,
+func (s *Store) Complete(ctx context.Context, in *bucket.Bucket, k Key, id UploadID, o CompleteOptions) (Info,
 	error) {
+	b, w := in.ID, s.newWrite(in, k, WriteOptions{Condition: o.Condition})
 	if err := checkOrder(o.Parts); err != nil {
 		return Info{}, err
 	}
@@ -61,7 +62,7 @@ func (s *Store) Complete(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 	for _, a := range all {
 		up.Size += a.Size
 	}
-	info, err := s.commitWith(ctx, b, k, v, nil, nil, func(stamped version) ([]replica.Row, error) {
+	info, err := s.commitWith(ctx, w, v, nil, nil, func(stamped version) ([]replica.Row, error) {
 		return s.doneRow(k, id, up, stamped)
 	})
 	var r *replica.Refusal
@@ -72,7 +73,7 @@ func (s *Store) Complete(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 		s.env.Sometimes("two completions of one upload met", true)
 		info, err = s.outrun(ctx, b, k, id, vid)
 	}
-	if _, conditional := ConditionOf(ctx); !conditional { // other replicas may have stored the object
+	if !o.Condition.IsSet() { // other replicas may have stored the object
 		err = quorum.Incomplete("object "+quote(k), err)
 	}
 	return info, err

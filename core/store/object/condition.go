@@ -30,19 +30,8 @@ type Condition struct {
 	state replica.Head
 }
 
-type conditionKey struct{}
-
-// WithCondition returns a context whose next write of an object happens only under a condition. That belongs
-// to the request, as its consistency does.
-func WithCondition(ctx context.Context, c Condition) context.Context {
-	return context.WithValue(ctx, conditionKey{}, c)
-}
-
-// ConditionOf returns the condition of a context; ok is false if there is none.
-func ConditionOf(ctx context.Context) (c Condition, ok bool) {
-	c, _ = ctx.Value(conditionKey{}).(Condition)
-	return c, c.Absent || c.ETag != ""
-}
+// IsSet reports whether c restricts a write.
+func (c Condition) IsSet() bool { return c.Absent || c.ETag != "" }
 
 // Judge returns why a write must not happen while an object has an ETag, "" if there is none; nil if it may.
 //
@@ -74,9 +63,8 @@ func (v version) repeats(now version) bool {
 //
 // Errors: ErrPrecondition, ErrNoSuchKey, *quorum.Error.
 // Rounds: none if the nearest replica says that the condition holds, else 1.
-func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key) error {
-	c, ok := ConditionOf(ctx)
-	if !ok {
+func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key, c Condition) error {
+	if !c.IsSet() {
 		return nil
 	}
 	var failed error

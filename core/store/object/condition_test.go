@@ -17,11 +17,10 @@ func TestConditions(t *testing.T) {
 	write := func(n *testNode, k Key, data []byte, cond Condition, want error) {
 		t.Helper()
 		err := n.do(func(ctx context.Context, s *Store) error {
-			ctx = WithCondition(ctx, cond)
-			if err := s.CheckCondition(ctx, testBucket, k); err != nil {
+			if err := s.CheckCondition(ctx, testBucket, k, cond); err != nil {
 				return err
 			}
-			_, err := put(ctx, s, k, data)
+			_, err := putWith(ctx, s, plainBucket, k, data, WriteOptions{Condition: cond})
 			return err
 		})
 		if !errors.Is(err, want) {
@@ -42,7 +41,7 @@ func TestConditions(t *testing.T) {
 		erase := func(cond Condition, want error) {
 			t.Helper()
 			err := a.do(func(ctx context.Context, s *Store) error {
-				return s.Delete(WithCondition(ctx, cond), testBucket, k)
+				return s.Remove(ctx, plainBucket, []Removal{{Key: k, Condition: cond}})[0].Err
 			})
 			if !errors.Is(err, want) {
 				t.Errorf("delete under %+v: %v, want %v", cond, err, want)
@@ -74,7 +73,7 @@ func TestConditionalComplete(t *testing.T) {
 	complete := func(want error) {
 		t.Helper()
 		err := c.nodes[1].do(func(ctx context.Context, s *Store) error {
-			_, err := u.complete(WithCondition(ctx, absent), s, refs...)
+			_, err := u.completeIf(ctx, s, absent, refs...)
 			return err
 		})
 		if !errors.Is(err, want) {
@@ -83,7 +82,7 @@ func TestConditionalComplete(t *testing.T) {
 	}
 	complete(ErrPrecondition)
 	c.nodes[0].wants("k", other)
-	c.nodes[0].must(func(ctx context.Context, s *Store) error { return s.Delete(ctx, testBucket, "k") })
+	c.nodes[0].must(func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, "k") })
 	complete(nil)
 	c.nodes[2].wants("k", content(1, 100))
 	complete(nil) // repeated
@@ -97,24 +96,24 @@ func TestCopyOfConditional(t *testing.T) {
 	c := newTestCluster(t, 6, 4*kib)
 	a, b := c.nodes[0], c.nodes[1]
 	request := Condition{Absent: true, Request: []byte("request")}
-	write := func(ctx context.Context, s *Store, k Key, data []byte) error {
-		_, err := put(ctx, s, k, data)
+	write := func(ctx context.Context, s *Store, k Key, data []byte, cond Condition) error {
+		_, err := putWith(ctx, s, plainBucket, k, data, WriteOptions{Condition: cond})
 		return err
 	}
 	for _, data := range [][]byte{content(1, 100), content(2, 50*kib)} {
 		from, to := Key("from"+tagOf(data)), Key("to"+tagOf(data))
 		a.must(func(ctx context.Context, s *Store) error {
-			return write(WithCondition(ctx, request), s, from, data)
+			return write(ctx, s, from, data, request)
 		})
-		b.must(func(ctx context.Context, s *Store) error { return write(ctx, s, to, content(3, 10)) })
+		b.must(func(ctx context.Context, s *Store) error { return write(ctx, s, to, content(3, 10), Condition{}) })
 		b.must(func(ctx context.Context, s *Store) error {
-			_, err := s.Copy(ctx, testBucket, to, CopySource{Bucket: testBucket, Key: from,
-				Check: func(Info) error { return nil }}, nil)
+			_, err := s.Copy(ctx, plainBucket, to, CopySource{Bucket: testBucket, Key: from,
+				Check: func(Info) error { return nil }}, nil, WriteOptions{})
 			return err
 		})
 		a.wants(to, data)
 		err := a.do(func(ctx context.Context, s *Store) error {
-			return write(WithCondition(ctx, request), s, to, data)
+			return write(ctx, s, to, data, request)
 		})
 		if !errors.Is(err, ErrPrecondition) {
 			t.Errorf("the request that wrote the source, for the copy: %v, want %v", err, ErrPrecondition)

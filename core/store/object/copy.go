@@ -18,8 +18,9 @@ import (
 //
 // Rounds: 2 for inline content, 3 with blocks.
 // Errors: those of Get for the source, of Check, and of Put.
-func (s *Store) Copy(ctx context.Context, b bucket.BucketID, k Key, src CopySource, headers *[]Header) (Info,
-	error) {
+func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySource, headers *[]Header,
+	opts WriteOptions) (Info, error) {
+	w := s.newWrite(b, k, opts)
 	if err := CheckKey(k); err != nil {
 		return Info{}, err
 	}
@@ -55,7 +56,7 @@ func (s *Store) Copy(ctx context.Context, b bucket.BucketID, k Key, src CopySour
 			return Info{}, err
 		}
 		defer r.Close()
-		return s.Put(ctx, b, k, kept, o.version.Size, src.Body(r))
+		return s.Put(ctx, b, k, kept, o.version.Size, src.Body(r), w.WriteOptions)
 	}
 	v := o.version
 	v.ID, v.Headers, v.Upload, v.Began, v.Request = s.newID(), kept, nil, 0, nil
@@ -71,14 +72,13 @@ func (s *Store) Copy(ctx context.Context, b bucket.BucketID, k Key, src CopySour
 		if err != nil {
 			return Info{}, err
 		}
-		return s.commit(ctx, b, k, v, []replica.Row{payload}, nil)
+		return s.commit(ctx, w, v, []replica.Row{payload}, nil)
 	}
-	return s.copyBlocks(ctx, b, k, o, v)
+	return s.copyBlocks(ctx, w, o, v)
 }
 
 // copyBlocks refers to the source's blocks under new owners, one for each stretch, and commits.
-func (s *Store) copyBlocks(ctx context.Context, b bucket.BucketID, k Key, o *Object, v version) (Info,
-	error) {
+func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v version) (Info, error) {
 	var err error
 	if v.Began, err = s.clock.Now(ctx); err != nil {
 		return Info{}, err
@@ -94,7 +94,7 @@ func (s *Store) copyBlocks(ctx context.Context, b bucket.BucketID, k Key, o *Obj
 			copied.Owner = owner
 			v.Parts = append(v.Parts, copied)
 		}
-		ref := block.Ref{Owner: owner, Bucket: b, Key: string(k)}
+		ref := block.Ref{Owner: owner, Bucket: w.bucket, Key: string(w.key)}
 		if err := s.copyStretch(ctx, e, o, p, ref, v.Began); err != nil {
 			return Info{}, err
 		}
@@ -102,7 +102,7 @@ func (s *Store) copyBlocks(ctx context.Context, b bucket.BucketID, k Key, o *Obj
 	if err := e.wait(); err != nil {
 		return Info{}, err
 	}
-	return s.commit(ctx, b, k, v, nil, nil)
+	return s.commit(ctx, w, v, nil, nil)
 }
 
 // part is the owner of a stretch of a copy.

@@ -71,6 +71,6 @@ func request(ctx context.Context, s *Store, i int, name string, data []byte) err
 		return err
 	}
 	src.Body = func(r io.Reader) Body { return &tagged{Reader: r} }
-	_, err := s.Copy(ctx, testBucket, Key(name), src, nil)
+	_, err := s.Copy(ctx, plainBucket, Key(name), src, nil, WriteOptions{})
 	return err
 }

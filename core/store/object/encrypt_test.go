@@ -34,7 +34,7 @@ func secret(data []byte, key *ssec.Key) secretBody {
 }
 
 func putSecret(ctx context.Context, s *Store, k Key, data []byte, key *ssec.Key) error {
-	info, err := s.Put(ctx, testBucket, k, nil, int64(len(data)), secret(data, key))
+	info, err := s.Put(ctx, plainBucket, k, nil, int64(len(data)), secret(data, key), WriteOptions{})
 	if err == nil && (info.Size != int64(len(data)) || len(info.Checksums) != 1 || !info.Encrypted) {
 		err = fmt.Errorf("put of %d bytes answered %+v", len(data), info)
 	}
@@ -82,7 +82,7 @@ func TestEncryptedParts(t *testing.T) {
 	one, two := content(1, PartSizeMin+77), content(2, 999)
 	for name, key := range map[Key]*ssec.Key{"with the key": aliceKey, "without": nil} {
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
-			id, err := s.CreateUpload(ctx, testBucket, name, nil, "SHA256", "", aliceKey)
+			id, err := s.CreateUpload(ctx, testBucket, name, nil, "SHA256", "", aliceKey, Lock{})
 			if err != nil {
 				return err
 			}
@@ -101,7 +101,7 @@ func TestEncryptedParts(t *testing.T) {
 				return fmt.Errorf("part with another key: %v", err)
 			}
 			var sums int
-			info, err := s.Complete(ctx, testBucket, name, id, CompleteOptions{Size: -1, SSEC: key,
+			info, err := s.Complete(ctx, plainBucket, name, id, CompleteOptions{Size: -1, SSEC: key,
 				Parts: []PartRef{{Number: 1, ETag: tagOf(one)}, {Number: 2, ETag: tagOf(two)}},
 				Combine: func(up UploadInfo, parts []PartInfo) (Sums, error) {
 					for _, p := range parts {
@@ -168,9 +168,10 @@ func TestEncryptedKeys(t *testing.T) {
 				return err
 			},
 			"copy": func(ctx context.Context, s *Store) error {
-				_, err := s.Copy(ctx, testBucket, "copy", CopySource{Bucket: testBucket, Key: x.k,
+				_, err := s.Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: x.k,
 					SSEC: x.key, Check: func(Info) error { return nil },
-					Body: func(r io.Reader) Body { return secretBody{etagBody{r, "copy"}, bobKey} }}, nil)
+					Body: func(r io.Reader) Body { return secretBody{etagBody{r, "copy"}, bobKey} }},
+					nil, WriteOptions{})
 				if err != nil {
 					return err
 				}
@@ -203,7 +204,7 @@ func TestEncryptedAtRest(t *testing.T) {
 			putSecret(ctx, s, "large", text, key)); err != nil {
 			return err
 		}
-		id, err := s.CreateUpload(ctx, testBucket, "upload", nil, "SHA256", "FULL_OBJECT", key)
+		id, err := s.CreateUpload(ctx, testBucket, "upload", nil, "SHA256", "FULL_OBJECT", key, Lock{})
 		if err != nil {
 			return err
 		}
@@ -211,7 +212,7 @@ func TestEncryptedAtRest(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		_, err = s.Complete(ctx, testBucket, "upload", id, CompleteOptions{Size: -1, SSEC: key,
+		_, err = s.Complete(ctx, plainBucket, "upload", id, CompleteOptions{Size: -1, SSEC: key,
 			Parts: []PartRef{{Number: 1, ETag: tagOf(text)}},
 			Combine: func(UploadInfo, []PartInfo) (Sums, error) {
 				return Sums{ETag: "x-1", Checksums: []Checksum{{Algo: "SHA256", Value: "sum of all"}}}, nil

@@ -250,7 +250,7 @@ func (s *Store) Expire(ctx context.Context, b *bucket.Bucket, now time.Time, fro
 		return Expired{}, err
 	}
 	err = rt.Each(ctx, s.env, "expire", expireTasks, len(page.due), func(ctx context.Context, i int) error {
-		return s.expire(WithVersioning(ctx, b.Versioning), b.ID, &page.due[i])
+		return s.expire(ctx, b, &page.due[i])
 	})
 	done := Expired{Next: page.next}
 	if err == nil {
@@ -260,12 +260,12 @@ func (s *Store) Expire(ctx context.Context, b *bucket.Bucket, now time.Time, fro
 }
 
 // expire deletes one thing, if it still is as it was judged.
-func (s *Store) expire(ctx context.Context, b bucket.BucketID, e *expiring) (err error) {
+func (s *Store) expire(ctx context.Context, b *bucket.Bucket, e *expiring) (err error) {
 	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
 	switch {
 	case e.upload != nil:
-		err = s.Abort(ctx, b, e.key, *e.upload)
+		err = s.Abort(ctx, b.ID, e.key, *e.upload)
 	case e.name != "":
 		err = s.expireVersion(ctx, b, e)
 	default:
@@ -283,13 +283,13 @@ func (s *Store) expire(ctx context.Context, b bucket.BucketID, e *expiring) (err
 
 // expireVersion deletes a version for good. This replica may not know that it is the newest one again, nor
 // all that is behind a delete marker: so a quorum is asked.
-func (s *Store) expireVersion(ctx context.Context, b bucket.BucketID, e *expiring) error {
-	v, f, err := s.state(ctx, b, e.key, e.name, objectArgs{})
+func (s *Store) expireVersion(ctx context.Context, b *bucket.Bucket, e *expiring) error {
+	v, f, err := s.state(ctx, b.ID, e.key, e.name, objectArgs{})
 	if err != nil {
 		return err
 	}
 	f.Close()
-	all, err := s.ListVersions(ctx, b, VersionsQuery{Prefix: string(e.key), Max: 2})
+	all, err := s.ListVersions(ctx, b.ID, VersionsQuery{Prefix: string(e.key), Max: 2})
 	if err != nil {
 		return err
 	}

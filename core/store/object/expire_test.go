@@ -64,7 +64,7 @@ func TestExpire(t *testing.T) {
 	a.writes("log/large", string(content(1, 50*kib)))
 	a.writes("log/tagged", "text")
 	a.must(func(ctx context.Context, s *Store) error {
-		return s.SetTags(ctx, testBucket, "log/tagged", "", "keep=yes")
+		return s.SetTags(ctx, plainBucket, "log/tagged", "", "keep=yes")
 	})
 	a.upload("up", content(2, 20*kib), 1)
 	c.run(time.Second)
@@ -124,7 +124,7 @@ func TestExpireReplaced(t *testing.T) {
 		c.isolate(last)
 		a.writes("replaced", "newer")
 		a.must(func(ctx context.Context, s *Store) error {
-			return s.SetTags(ctx, testBucket, "tagged", "", "a=1")
+			return s.SetTags(ctx, plainBucket, "tagged", "", "a=1")
 		})
 		c.model.Clear()
 		last.must(func(ctx context.Context, s *Store) error {

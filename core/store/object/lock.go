@@ -108,19 +108,11 @@ func (r *Rows) mayReplace(k Key, old, next version) error {
 	return err
 }
 
-type lockKey struct{}
-
-// WithLock returns a context whose next write of an object locks the version that it makes. Reading is not
-// needed. That belongs to the request, as its condition does.
-func WithLock(ctx context.Context, l Lock) context.Context {
-	return context.WithValue(ctx, lockKey{}, l)
-}
-
-// lockOf returns the lock for a new version, with what the context adds to l.
+// lockOf returns the lock of a new version: l, plus the requested legal hold, and the requested retention
+// unless l has one.
 //
-// Errors: quorum.ErrUnavailable while the clocks do not tell how long that is.
-func (s *Store) lockOf(ctx context.Context, l Lock) (Lock, error) {
-	asked, _ := ctx.Value(lockKey{}).(Lock)
+// Errors: quorum.ErrUnavailable while the compliance clock cannot measure the retention.
+func (s *Store) lockOf(l, asked Lock) (Lock, error) {
 	l.Hold = l.Hold || asked.Hold
 	if l.Mode != bucket.NoRetention || asked.Mode == bucket.NoRetention {
 		return l, nil

@@ -20,7 +20,7 @@ import (
 func (n *testNode) locked(k Key, data string, l Lock) (version string) {
 	n.c.t.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
-		i, err := put(WithLock(ctx, l), s, k, []byte(data))
+		i, err := putWith(ctx, s, plainBucket, k, []byte(data), WriteOptions{Lock: l})
 		version = i.VersionName
 		return err
 	})
@@ -48,7 +48,7 @@ func (n *testNode) holds(k Key, version string, on bool) error {
 // deletes tries to delete a version.
 func (n *testNode) deletes(k Key, version string, bypass bool) error {
 	return n.do(func(ctx context.Context, s *Store) error {
-		return s.Remove(ctx, testBucket, []Removal{{k, version, bypass}})[0].Err
+		return s.Remove(ctx, plainBucket, []Removal{{Key: k, Version: version, Bypass: bypass}})[0].Err
 	})
 }
 
@@ -142,7 +142,7 @@ func TestLockOfCopies(t *testing.T) {
 	a.locked("k", "locked", Lock{Hold: true})
 	src := CopySource{Bucket: testBucket, Key: "k", Check: func(Info) error { return nil }}
 	a.must(func(ctx context.Context, s *Store) error {
-		i, err := s.Copy(ctx, testBucket, "free", src, nil)
+		i, err := s.Copy(ctx, plainBucket, "free", src, nil, WriteOptions{})
 		if err == nil && i.Lock != (Lock{}) {
 			err = fmt.Errorf("a copy is locked: %+v", i.Lock)
 		}
@@ -159,8 +159,8 @@ func TestLockOfUploads(t *testing.T) {
 		a, b := c.nodes[0], c.nodes[1]
 		var up UploadID
 		a.must(func(ctx context.Context, s *Store) (err error) {
-			ctx = WithLock(ctx, a.in(bucket.Compliance, time.Hour))
-			if up, err = s.CreateUpload(ctx, testBucket, "up", nil, "", "", nil); err != nil {
+			lock := a.in(bucket.Compliance, time.Hour)
+			if up, err = s.CreateUpload(ctx, testBucket, "up", nil, "", "", nil, lock); err != nil {
 				return err
 			}
 			_, err = s.PutPart(ctx, testBucket, "up", up, 1, 4, newBody([]byte("part")))
@@ -168,7 +168,7 @@ func TestLockOfUploads(t *testing.T) {
 		})
 		var v string
 		b.must(func(ctx context.Context, s *Store) error {
-			i, err := s.Complete(ctx, testBucket, "up", up, CompleteOptions{
+			i, err := s.Complete(ctx, plainBucket, "up", up, CompleteOptions{
 				Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
 				Combine: func(UploadInfo, []PartInfo) (Sums, error) { return Sums{ETag: "whole"}, nil }})
 			v = i.VersionName
@@ -274,7 +274,7 @@ func TestHoldAgainstDelete(t *testing.T) {
 			},
 			func(ctx context.Context, s *Store) error {
 				_ = s.env.Sleep(ctx, time.Duration(seed/4)*roundTrip)
-				deletion = s.Remove(ctx, testBucket, []Removal{{"k", v, true}})[0].Err
+				deletion = s.Remove(ctx, plainBucket, []Removal{{Key: "k", Version: v, Bypass: true}})[0].Err
 				return nil
 			})
 		switch {

@@ -23,12 +23,13 @@ func (s *Store) fetchUpload(r *replica.Reader, sort []byte) ([]replica.Row, erro
 	return appendRow(nil, s.rows.uploads, r, sort)
 }
 
-// CreateUpload begins a multipart upload: 1 round. algo and typ are those of its checksums, "" for none.
-// key, if not nil, is the customer's key that all parts will be encrypted under.
+// CreateUpload starts a multipart upload, in 1 round. algo and typ are its checksum algorithm and type, or
+// empty. key, if not nil, is the SSE-C key of all parts. asked is the lock of the resulting object; if it has
+// no retention mode, Complete applies the bucket's default retention.
 //
 // Errors: ErrBadKey, *quorum.Error.
 func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, headers []Header, algo,
-	typ string, key *ssec.Key) (UploadID, error) {
+	typ string, key *ssec.Key, asked Lock) (UploadID, error) {
 	if err := CheckKey(k); err != nil {
 		return UploadID{}, err
 	}
@@ -41,7 +42,7 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 	if err != nil {
 		return id, err
 	}
-	lock, err := s.lockOf(ctx, Lock{})
+	lock, err := s.lockOf(Lock{}, asked)
 	if err != nil {
 		return id, err
 	}

@@ -27,7 +27,7 @@ func (c *testCluster) upload(k Key) *uploadTest {
 	c.t.Helper()
 	u := &uploadTest{c: c, k: k}
 	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
-		u.id, err = s.CreateUpload(ctx, testBucket, k, []Header{{"a", "b"}}, "", "", nil)
+		u.id, err = s.CreateUpload(ctx, testBucket, k, []Header{{"a", "b"}}, "", "", nil, Lock{})
 		return err
 	})
 	return u
@@ -40,7 +40,11 @@ func (u *uploadTest) part(ctx context.Context, s *Store, n int, data []byte) (Pa
 }
 
 func (u *uploadTest) complete(ctx context.Context, s *Store, parts ...PartRef) (Info, error) {
-	return s.Complete(ctx, testBucket, u.k, u.id, CompleteOptions{Parts: parts, Size: -1,
+	return u.completeIf(ctx, s, Condition{}, parts...)
+}
+
+func (u *uploadTest) completeIf(ctx context.Context, s *Store, cond Condition, parts ...PartRef) (Info, error) {
+	return s.Complete(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: parts, Size: -1, Condition: cond,
 		Combine: func(_ UploadInfo, parts []PartInfo) (Sums, error) {
 			return Sums{ETag: fmt.Sprintf("whole-%d", len(parts)),
 				Checksums: []Checksum{{Algo: "CRC32", Value: "whole", Type: "COMPOSITE"}}}, nil
@@ -111,8 +115,8 @@ func TestMultipart(t *testing.T) {
 		return err
 	})
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
-		_, err := s.Copy(ctx, testBucket, "copy", CopySource{Bucket: testBucket, Key: "multi",
-			Check: func(Info) error { return nil }}, nil)
+		_, err := s.Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: "multi",
+			Check: func(Info) error { return nil }}, nil, WriteOptions{})
 		if err == nil {
 			err = knows(ctx, s, "copy")
 		}
@@ -218,7 +222,7 @@ func TestSlowComplete(t *testing.T) {
 	ended := false
 	slow.env.Go("slow complete", func() {
 		ctx := slow.env.Background()
-		_, slowErr = slow.store.Complete(ctx, testBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
+		_, slowErr = slow.store.Complete(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
 			Combine: func(UploadInfo, []PartInfo) (Sums, error) {
 				entered.Set(struct{}{}, nil)
 				_, err := resume.Get(ctx)

@@ -38,7 +38,7 @@ func TestRefusedCompletion(t *testing.T) {
 // TestReplannedWrite: some replicas refuse a write because the versioning has changed, and others may store
 // it. If the second attempt fails, even before it sends anything, the outcome is unknown.
 func TestReplannedWrite(t *testing.T) {
-	err := planned(context.Background(), func(as bucket.Versioning) error {
+	err := planned(bucket.Unversioned, false, func(as bucket.Versioning) error {
 		if as == bucket.Unversioned {
 			return &replica.Refusal{Code: "bucket-versioning-" + bucket.Versioned.String()}
 		}

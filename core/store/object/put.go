@@ -12,13 +12,16 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Put stores an object once body has ended with io.EOF and its Sums are in order; size is -1 when unknown.
+// Put stores an object once body has returned io.EOF and its Sums are valid. size is -1 if unknown. The
+// versioning state and the default retention are taken from b.
 //
-// Round trips after the last byte: 1 for up to InlineMax bytes, else 2, or about 1 with a speculative commit.
-// Errors: ErrBadKey, ErrTooLarge, what body returned, *quorum.Error. Nothing became visible then, unless the
-// error is quorum.ErrUnknown.
-func (s *Store) Put(ctx context.Context, b bucket.BucketID, k Key, headers []Header, size int64,
-	body Body) (Info, error) {
+// Round trips after the last byte: 1 for up to InlineMax bytes, else 2, or about 1 with a speculative commit;
+// one more if the versioning state in b is out of date.
+// Errors: ErrBadKey, ErrTooLarge, errors of body, *quorum.Error; with a condition also ErrPrecondition,
+// ErrNoSuchKey and ErrConflict. A failed write does not become visible, unless the error is quorum.ErrUnknown.
+func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Header, size int64, body Body,
+	opts WriteOptions) (Info, error) {
+	w := s.newWrite(b, k, opts)
 	if err := CheckKey(k); err != nil {
 		return Info{}, err
 	}
@@ -32,7 +35,7 @@ func (s *Store) Put(ctx context.Context, b bucket.BucketID, k Key, headers []Hea
 		if err != nil {
 			return Info{}, err
 		}
-		return s.putInline(ctx, b, k, v, data, body)
+		return s.putInline(ctx, w, v, data, body)
 	}
 	first, eof, err := s.blocks.Fill(ctx, body, s.room(body.SSEC()))
 	if err != nil {
@@ -44,9 +47,9 @@ func (s *Store) Put(ctx context.Context, b bucket.BucketID, k Key, headers []Hea
 		if err := announced(size, int64(len(data))); err != nil {
 			return Info{}, err
 		}
-		return s.putInline(ctx, b, k, v, data, body)
+		return s.putInline(ctx, w, v, data, body)
 	}
-	return s.putBlocks(ctx, b, k, v, first, eof, size, body)
+	return s.putBlocks(ctx, w, v, first, eof, size, body)
 }
 
 // readSmall reads a body of size bytes, and its end. It takes at most four times the memory of what has
@@ -72,8 +75,8 @@ func readSmall(body io.Reader, size int) ([]byte, error) {
 	return nil, fmt.Errorf("body longer than the %d bytes announced: %w", size, ErrTooLarge)
 }
 
-func (s *Store) putInline(ctx context.Context, b bucket.BucketID, k Key, v version, data []byte,
-	body Body) (Info, error) {
+func (s *Store) putInline(ctx context.Context, w objectWrite, v version, data []byte, body Body) (Info, error) {
+	b, k := w.bucket, w.key
 	sums, err := body.Sums()
 	if err != nil {
 		return Info{}, err
@@ -88,11 +91,12 @@ func (s *Store) putInline(ctx context.Context, b bucket.BucketID, k Key, v versi
 	if err != nil {
 		return Info{}, err
 	}
-	return s.commit(ctx, b, k, v, []replica.Row{payload}, nil)
+	return s.commit(ctx, w, v, []replica.Row{payload}, nil)
 }
 
-func (s *Store) putBlocks(ctx context.Context, b bucket.BucketID, k Key, v version, first *block.Buffer,
+func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *block.Buffer,
 	eof bool, size int64, body Body) (Info, error) {
+	b, k := w.bucket, w.key
 	// Each attempt refers to blocks by its own id: two uploads of the same bytes do not lose them together.
 	ref := block.Ref{Owner: block.Owner(v.ID), Key: string(k)}
 	key := body.SSEC()
@@ -116,7 +120,7 @@ func (s *Store) putBlocks(ctx context.Context, b bucket.BucketID, k Key, v versi
 	}
 	var info Info
 	err = g.finish(ctx, size, func(with []replica.Row, ahead *table.Speculative) (err error) {
-		info, err = s.commit(ctx, b, k, v, with, ahead)
+		info, err = s.commit(ctx, w, v, with, ahead)
 		return err
 	})
 	return info, err

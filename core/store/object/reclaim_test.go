@@ -109,8 +109,8 @@ func (n *testNode) startPut(k Key, data []byte) (goOn func(), wait func() error)
 	done := false
 	var result error
 	n.env.Go("slow put", func() {
-		_, result = n.store.Put(n.env.Background(), testBucket, k, nil, int64(len(data)),
-			slowBody{bytes.NewReader(data), told})
+		_, result = n.store.Put(n.env.Background(), plainBucket, k, nil, int64(len(data)),
+			slowBody{bytes.NewReader(data), told}, WriteOptions{})
 		done = true
 	})
 	n.c.run(time.Second)
@@ -138,7 +138,7 @@ func TestReclaim(t *testing.T) {
 		return err
 	})
 	b.must(func(ctx context.Context, s *Store) error {
-		if err := s.Delete(ctx, testBucket, "deleted"); err != nil {
+		if err := deleteObject(ctx, s, "deleted"); err != nil {
 			return err
 		}
 		_, err := put(ctx, s, "inline", []byte("small"))
@@ -149,7 +149,7 @@ func TestReclaim(t *testing.T) {
 	})
 	part := content(7, PartSizeMin)
 	a.must(func(ctx context.Context, s *Store) error {
-		id, err := s.CreateUpload(ctx, testBucket, "multi", nil, "", "", nil)
+		id, err := s.CreateUpload(ctx, testBucket, "multi", nil, "", "", nil, Lock{})
 		if err != nil {
 			return err
 		}
@@ -159,12 +159,12 @@ func TestReclaim(t *testing.T) {
 				return err
 			}
 		}
-		_, err = s.Complete(ctx, testBucket, "multi", id, CompleteOptions{Parts: []PartRef{{Number: 1,
+		_, err = s.Complete(ctx, plainBucket, "multi", id, CompleteOptions{Parts: []PartRef{{Number: 1,
 			ETag: "etag"}, {Number: 2, ETag: "etag"}}, Size: -1, Combine: combineNothing})
 		if err != nil {
 			return err
 		}
-		gone, err := s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil)
+		gone, err := s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, Lock{})
 		if err == nil {
 			_, err = s.PutPart(ctx, testBucket, "aborted", gone, 1, 100, newBody(part[:100]))
 		}
@@ -175,7 +175,7 @@ func TestReclaim(t *testing.T) {
 			return err
 		}
 		for range abortsMax + 1 { // left unfinished in a bucket that is deleted
-			id, err := s.CreateUpload(ctx, testBucket, "unfinished", nil, "", "", nil)
+			id, err := s.CreateUpload(ctx, testBucket, "unfinished", nil, "", "", nil, Lock{})
 			if err == nil {
 				_, err = s.PutPart(ctx, testBucket, "unfinished", id, 1, 100, newBody(part[:100]))
 			}
@@ -198,7 +198,7 @@ func TestReclaim(t *testing.T) {
 	if c.s.Sometimes()["a replaced version was reclaimed"] == 0 {
 		t.Error("all was left to the look-ups")
 	}
-	b.must(func(ctx context.Context, s *Store) error { return s.Delete(ctx, testBucket, "multi") })
+	b.must(func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, "multi") })
 	c.settle()
 	c.clean()
 	c.quiet()

@@ -34,7 +34,7 @@ var currentChanges = []currentChange{
 		func(i Info) bool { return i.Lock.Hold }},
 	{"tags",
 		func(ctx context.Context, s *Store, _ string) error {
-			return s.SetTags(ctx, testBucket, "k", "", "a=b")
+			return s.SetTags(ctx, plainBucket, "k", "", "a=b")
 		},
 		func(i Info) bool { return TaggingOf(i.Headers) != "" }},
 }
@@ -208,7 +208,8 @@ func TestConditionalVersionSurvives(t *testing.T) {
 		},
 		"write": func(b *testNode, v string) (string, string) {
 			b.must(func(ctx context.Context, s *Store) error {
-				_, err := put(WithCondition(ctx, Condition{ETag: "*"}), s, "k", []byte("third"))
+				_, err := putWith(ctx, s, plainBucket, "k", []byte("third"),
+					WriteOptions{Condition: Condition{ETag: "*"}})
 				return err
 			})
 			return b.version("k", v), "first"
@@ -223,8 +224,8 @@ func TestConditionalVersionSurvives(t *testing.T) {
 			c.run(time.Second)
 			var v string
 			a.must(func(ctx context.Context, s *Store) error {
-				ctx = WithCondition(WithVersioning(ctx, bucket.Versioned), Condition{Absent: true})
-				i, err := put(ctx, s, "k", []byte("first"))
+				i, err := putWith(ctx, s, versionedBucket, "k", []byte("first"),
+					WriteOptions{Condition: Condition{Absent: true}})
 				v = i.VersionName
 				c.isolate(a)
 				return err
@@ -245,9 +246,10 @@ func TestCopyNamesItsVersion(t *testing.T) {
 	c.setVersioning(bucket.Versioned)
 	var copied Info
 	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
-		if _, err = put(WithCondition(ctx, Condition{Absent: true}), s, "source", []byte("x")); err == nil {
-			copied, err = s.Copy(ctx, testBucket, "k", CopySource{Bucket: testBucket, Key: "source",
-				Check: func(Info) error { return nil }}, nil)
+		absent := WriteOptions{Condition: Condition{Absent: true}}
+		if _, err = putWith(ctx, s, plainBucket, "source", []byte("x"), absent); err == nil {
+			copied, err = s.Copy(ctx, plainBucket, "k", CopySource{Bucket: testBucket, Key: "source",
+				Check: func(Info) error { return nil }}, nil, WriteOptions{})
 		}
 		return err
 	})
@@ -296,7 +298,8 @@ func TestVersionWithoutObjectRow(t *testing.T) {
 		c.run(20 * time.Minute)
 		a.expect("k", "", "22")
 		a.must(func(ctx context.Context, s *Store) error {
-			_, err := put(WithCondition(ctx, Condition{ETag: "*"}), s, "k", []byte("333"))
+			_, err := putWith(ctx, s, plainBucket, "k", []byte("333"),
+				WriteOptions{Condition: Condition{ETag: "*"}})
 			return err
 		})
 		c.run(time.Minute)

@@ -22,6 +22,8 @@ type Removal struct {
 	Version string // empty: the object
 	// Bypass deletes a version although it is retained in governance mode.
 	Bypass bool
+	// Condition must hold for the current object. It cannot be combined with Version.
+	Condition Condition
 }
 
 // Removed is what became of a Removal.
@@ -37,36 +39,33 @@ type Removed struct {
 // removesMax is how many versions are deleted at once.
 const removesMax = 64
 
-// Delete deletes an object, whether there is one or not: as Remove.
-func (s *Store) Delete(ctx context.Context, b bucket.BucketID, k Key) error {
-	return s.Remove(ctx, b, []Removal{{Key: k}})[0].Err
-}
-
-// Remove deletes up to DeleteMax objects and versions of a bucket. Objects go together, in 1 round; where
-// versions are kept, each leaves a delete marker. What is named twice is deleted once, and what does not
-// exist is no error.
+// Remove deletes up to DeleteMax objects and versions of a bucket. Objects without a condition are deleted
+// together in 1 round, even if listed twice; those with a condition, one after another. If the bucket keeps
+// versions, each deletion of an object creates a delete marker. A missing object or version is not an error.
 //
-// Errors: ErrBadKey, ErrBadVersion, ErrLocked, *quorum.Error; under a condition, which needs a single
-// Removal, also ErrPrecondition and ErrNoSuchKey.
-// Cost of a version: 3 rounds; 4 if it is the present state of the key.
-func (s *Store) Remove(ctx context.Context, b bucket.BucketID, all []Removal) []Removed {
+// Errors: ErrBadKey, ErrBadVersion, ErrLocked, *quorum.Error; with a condition also ErrPrecondition,
+// ErrNoSuchKey and ErrConflict.
+// Cost of a version: 3 rounds; 4 if it is the current version.
+func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, all []Removal) []Removed {
 	done := make([]Removed, len(all))
 	var objects, versions []int
 	for i, r := range all {
 		switch done[i].Err = CheckKey(r.Key); {
 		case done[i].Err != nil:
+		case r.Condition.IsSet() && r.Version != "":
+			done[i].Err = fmt.Errorf("%w: a version cannot be deleted conditionally", ErrBadVersion)
+		case r.Condition.IsSet():
+			done[i] = s.removeIf(ctx, b, r.Key, r.Condition)
 		case r.Version == "":
 			objects = append(objects, i)
 		default:
 			versions = append(versions, i)
 		}
 	}
-	if c, ok := ConditionOf(ctx); ok && len(objects) == 1 {
-		done[objects[0]] = s.removeIf(ctx, b, all[objects[0]].Key, c)
-	} else if len(objects) > 0 {
+	if len(objects) > 0 {
 		s.mark(ctx, b, all, objects, done)
 	}
-	s.removeVersions(ctx, b, all, versions, done)
+	s.removeVersions(ctx, b.ID, all, versions, done)
 	return done
 }
 
@@ -111,10 +110,10 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, all []Rem
 }
 
 // removeIf deletes an object under a condition.
-func (s *Store) removeIf(ctx context.Context, b bucket.BucketID, k Key, c Condition) (r Removed) {
+func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, k Key, c Condition) (r Removed) {
 	var v version
-	r.Err = planned(ctx, func(as bucket.Versioning) (err error) {
-		v, err = s.writeIf(ctx, b, k, c, version{ID: s.newID(), State: marker, Kept: as},
+	r.Err = planned(b.Versioning, true, func(as bucket.Versioning) (err error) {
+		v, err = s.writeIf(ctx, b.ID, k, c, version{ID: s.newID(), State: marker, Kept: as},
 			func(v version) ([]replica.Row, error) { return s.rowsOf(k, v) })
 		return err
 	})
@@ -130,7 +129,7 @@ func (v version) deletion(err error) Removed {
 }
 
 // mark writes the deletions of some objects as one batch.
-func (s *Store) mark(ctx context.Context, b bucket.BucketID, all []Removal, which []int, done []Removed) {
+func (s *Store) mark(ctx context.Context, b *bucket.Bucket, all []Removal, which []int, done []Removed) {
 	first := map[Key]int{} // of those that name the same key
 	markers := map[Key]version{}
 	var keys []Key
@@ -140,8 +139,8 @@ func (s *Store) mark(ctx context.Context, b bucket.BucketID, all []Removal, whic
 			markers[k] = version{ID: s.newID(), State: marker, tried: &restamped{}}
 		}
 	}
-	_ = planned(ctx, func(as bucket.Versioning) (refused error) {
-		w := table.Write{PK: pkOf(b), Subject: fmt.Sprintf("deletion of %s", quote(keys[0]))}
+	_ = planned(b.Versioning, false, func(as bucket.Versioning) (refused error) {
+		w := table.Write{PK: pkOf(b.ID), Subject: fmt.Sprintf("deletion of %s", quote(keys[0]))}
 		if len(keys) > 1 {
 			w.Subject = fmt.Sprintf("deletion of %d objects", len(keys))
 		}

@@ -73,7 +73,7 @@ func TestSlowClients(t *testing.T) {
 		for i := range clients {
 			client(func(ctx context.Context, to *slowLine) error { return download(ctx, n.store, to, data) })
 			client(func(ctx context.Context, from *slowLine) error {
-				_, err := n.store.Put(ctx, testBucket, Key(fmt.Sprint("slow", i)), nil, size, from)
+				_, err := n.store.Put(ctx, plainBucket, Key(fmt.Sprint("slow", i)), nil, size, from, WriteOptions{})
 				return err
 			})
 		}

@@ -140,37 +140,38 @@ func (s *Store) newID() (id [16]byte) {
 
 // commit writes a version of an object, with rows that belong to it, as one row batch: the last step of every
 // write.
-func (s *Store) commit(ctx context.Context, b bucket.BucketID, k Key, v version, with []replica.Row,
+func (s *Store) commit(ctx context.Context, w objectWrite, v version, with []replica.Row,
 	ahead *table.Speculative) (Info, error) {
-	info, err := s.commitWith(ctx, b, k, v, with, ahead,
+	info, err := s.commitWith(ctx, w, v, with, ahead,
 		func(version) ([]replica.Row, error) { return nil, nil })
-	return info, doubted("object "+quote(k), err)
+	return info, doubted("object "+quote(w.key), err)
 }
 
 // commitWith is commit with rows that depend on the stamped version.
-func (s *Store) commitWith(ctx context.Context, b bucket.BucketID, k Key, v version, with []replica.Row,
+func (s *Store) commitWith(ctx context.Context, w objectWrite, v version, with []replica.Row,
 	ahead *table.Speculative, also func(version) ([]replica.Row, error)) (info Info, err error) {
 	v.Class = class(v.Headers)
-	if v.Lock, err = s.lockOf(ctx, v.Lock); err != nil {
+	if v.Lock, err = s.lockOf(v.Lock, w.Lock); err != nil {
 		return Info{}, err
 	}
 	if v.tried == nil {
 		v.tried = &restamped{}
 	}
-	err = planned(ctx, func(as bucket.Versioning) (err error) {
+	err = planned(w.versioning, w.Condition.IsSet(), func(as bucket.Versioning) (err error) {
 		if v.Lock != (Lock{}) {
 			as = bucket.Versioned // without a row of its own, the next write would replace it
 		}
 		v.Kept = as
-		info, err = s.commitAs(ctx, b, k, v, with, ahead, also)
+		info, err = s.commitAs(ctx, w, v, with, ahead, also)
 		return err
 	})
 	return info, err
 }
 
 // commitAs is commitWith for a versioning of the bucket.
-func (s *Store) commitAs(ctx context.Context, b bucket.BucketID, k Key, v version, with []replica.Row,
+func (s *Store) commitAs(ctx context.Context, w objectWrite, v version, with []replica.Row,
 	ahead *table.Speculative, also func(version) ([]replica.Row, error)) (Info, error) {
+	b, k := w.bucket, w.key
 	rows := func(stamped version, state func(Key, version) ([]replica.Row, error)) ([]replica.Row, error) {
 		if stamped.EncryptedSums != nil {
 			stamped.Checksums = nil
@@ -182,13 +183,13 @@ func (s *Store) commitAs(ctx context.Context, b bucket.BucketID, k Key, v versio
 		last, err := state(k, stamped)
 		return append(rows, last...), err
 	}
-	if c, ok := ConditionOf(ctx); ok {
+	if w.Condition.IsSet() {
 		if ahead != nil { // a proposal may be decided at once
 			if _, err := ahead.Ready.Get(ctx); err != nil {
 				return Info{}, err
 			}
 		}
-		written, err := s.writeIf(ctx, b, k, c, v, func(v version) ([]replica.Row, error) {
+		written, err := s.writeIf(ctx, b, k, w.Condition, v, func(v version) ([]replica.Row, error) {
 			stamped, err := rows(v, s.rowsOf)
 			return append(slices.Clone(with), stamped...), err
 		})

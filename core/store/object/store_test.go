@@ -42,7 +42,7 @@ func TestUnknownLength(t *testing.T) {
 	for _, n := range []int{0, 5, InlineMax, InlineMax + 1, 64 * kib, 128 * kib, 128*kib + 1} {
 		data, k := content(3, n), Key(fmt.Sprint(n))
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
-			_, err := s.Put(ctx, testBucket, k, nil, -1, newBody(data))
+			_, err := s.Put(ctx, plainBucket, k, nil, -1, newBody(data), WriteOptions{})
 			return err
 		})
 		c.nodes[1].wants(k, data)
@@ -60,7 +60,7 @@ func TestSegments(t *testing.T) {
 	data := bytes.Repeat(content(1, 64*8), (2*segmentBlocks+40)/8)
 	data = append(data, 1, 2, 3)
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
-		_, err := s.Put(ctx, testBucket, "big", nil, -1, newBody(data))
+		_, err := s.Put(ctx, plainBucket, "big", nil, -1, newBody(data), WriteOptions{})
 		return err
 	})
 	c.nodes[1].wants("big", data)
@@ -87,8 +87,8 @@ func TestSegments(t *testing.T) {
 		return nil
 	})
 	c.nodes[1].must(func(ctx context.Context, s *Store) error {
-		_, err := s.Copy(ctx, testBucket, "copy", CopySource{Bucket: testBucket, Key: "big",
-			Check: func(Info) error { return nil }}, nil)
+		_, err := s.Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: "big",
+			Check: func(Info) error { return nil }}, nil, WriteOptions{})
 		return err
 	})
 	c.nodes[2].wants("copy", data)
@@ -109,7 +109,7 @@ func TestRefusedBody(t *testing.T) {
 		"first read": &testBody{Reader: failingReader{broken}},
 	} {
 		err := n.do(func(ctx context.Context, s *Store) error {
-			_, err := s.Put(ctx, testBucket, Key(name), nil, -1, body)
+			_, err := s.Put(ctx, plainBucket, Key(name), nil, -1, body, WriteOptions{})
 			return err
 		})
 		if err != broken {
@@ -123,7 +123,7 @@ func TestRefusedBody(t *testing.T) {
 			if announced > kib {
 				data = content(1, 100*kib)
 			}
-			_, err := s.Put(ctx, testBucket, "short", nil, announced, newBody(data))
+			_, err := s.Put(ctx, plainBucket, "short", nil, announced, newBody(data), WriteOptions{})
 			return err
 		})
 		if !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, ErrTooLarge) {
@@ -132,7 +132,7 @@ func TestRefusedBody(t *testing.T) {
 	}
 	panics := n.do(func(ctx context.Context, s *Store) error {
 		return rt.Guard(n.env, "request", func() error {
-			_, err := s.Put(ctx, testBucket, "panic", nil, -1, newPanicBody())
+			_, err := s.Put(ctx, plainBucket, "panic", nil, -1, newPanicBody(), WriteOptions{})
 			return err
 		})
 	})
@@ -161,7 +161,7 @@ func removeAll(ctx context.Context, s *Store, keys ...Key) (errs []error) {
 	for _, k := range keys {
 		all = append(all, Removal{Key: k})
 	}
-	for _, r := range s.Remove(ctx, testBucket, all) {
+	for _, r := range s.Remove(ctx, plainBucket, all) {
 		errs = append(errs, r.Err)
 	}
 	return errs
@@ -216,7 +216,7 @@ func TestClientHangsUp(t *testing.T) {
 		for reads := range 20 {
 			ctx, cancel := n.env.WithCancel(ctx)
 			body := &hangup{Reader: bytes.NewReader(data), after: reads * 7, cancel: cancel}
-			_, err := s.Put(ctx, testBucket, "half", nil, -1, body)
+			_, err := s.Put(ctx, plainBucket, "half", nil, -1, body, WriteOptions{})
 			cancel()
 			if body.after < 0 && err == nil {
 				return fmt.Errorf("hung up after %d reads: no error", reads*7)

@@ -169,7 +169,7 @@ func (n *testNode) complete1(k Key, id UploadID) {
 func (n *testNode) upload(k Key, data []byte, times int) (id UploadID) {
 	n.c.t.Helper()
 	n.must(func(ctx context.Context, s *Store) (err error) {
-		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil); err != nil {
+		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, Lock{}); err != nil {
 			return err
 		}
 		for range times {
@@ -276,7 +276,7 @@ func partTwice(c *testCluster) error {
 
 // completeOne completes an upload of one part.
 func completeOne(ctx context.Context, s *Store, id UploadID) error {
-	_, err := s.Complete(ctx, testBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
+	_, err := s.Complete(ctx, plainBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
 		ETag: "etag"}}, Size: -1, Combine: combineNothing})
 	return err
 }
@@ -309,7 +309,7 @@ func lateCompletion(c *testCluster) error {
 	goOn, done := rt.NewFuture[struct{}](a.env), false
 	var late error
 	a.env.Go("slow completion", func() {
-		_, late = a.store.Complete(a.env.Background(), testBucket, "k", id, CompleteOptions{
+		_, late = a.store.Complete(a.env.Background(), plainBucket, "k", id, CompleteOptions{
 			Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
 			Combine: func(UploadInfo, []PartInfo) (Sums, error) {
 				_, err := goOn.Get(rt.Forever)
@@ -486,7 +486,7 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 		if err := completeOne(ctx, s, id); err != nil {
 			return err
 		}
-		up, err := s.CreateUpload(ctx, testBucket, "other", nil, "", "", nil)
+		up, err := s.CreateUpload(ctx, testBucket, "other", nil, "", "", nil, Lock{})
 		return errors.Join(err, s.Abort(ctx, testBucket, "other", up))
 	})
 	c.nodes[1].wants("k", data)
@@ -531,7 +531,7 @@ func TestOrphans(t *testing.T) {
 		if !errors.Is(err, ErrTooSlow) {
 			return fmt.Errorf("late attempt: %w", err)
 		}
-		_, err = s.Complete(ctx, testBucket, "open", open, CompleteOptions{Parts: []PartRef{{Number: 1,
+		_, err = s.Complete(ctx, plainBucket, "open", open, CompleteOptions{Parts: []PartRef{{Number: 1,
 			ETag: "etag"}}, Size: -1, Combine: combineNothing})
 		return err
 	})
@@ -566,8 +566,7 @@ func versionOverwritten(c *testCluster) error {
 			if err := s.env.Sleep(ctx, after); err != nil {
 				return err
 			}
-			ctx = WithCondition(WithVersioning(ctx, bucket.Versioned), cond)
-			i, err := put(ctx, s, "k", []byte(data))
+			i, err := putWith(ctx, s, versionedBucket, "k", []byte(data), WriteOptions{Condition: cond})
 			if cond.Absent {
 				name = i.VersionName
 			}

@@ -199,11 +199,11 @@ func TestListedClass(t *testing.T) {
 	c := newTestCluster(t, 17, 16*kib)
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
 		glacier := []Header{{HeaderClass, "GLACIER"}}
-		_, err := s.Put(ctx, testBucket, "a", glacier, 1, newBody([]byte("x")))
+		_, err := s.Put(ctx, plainBucket, "a", glacier, 1, newBody([]byte("x")), WriteOptions{})
 		for to, headers := range map[Key]*[]Header{"b": nil, "c": {}} {
 			if err == nil {
-				_, err = s.Copy(ctx, testBucket, to, CopySource{Bucket: testBucket, Key: "a",
-					Check: func(Info) error { return nil }}, headers)
+				_, err = s.Copy(ctx, plainBucket, to, CopySource{Bucket: testBucket, Key: "a",
+					Check: func(Info) error { return nil }}, headers, WriteOptions{})
 			}
 		}
 		if err != nil {
@@ -228,7 +228,7 @@ func TestCopies(t *testing.T) {
 	n := c.nodes[0]
 	small, large := content(1, 100), content(2, 700*kib)
 	n.must(func(ctx context.Context, s *Store) error {
-		_, err := s.Put(ctx, testBucket, "small", []Header{{"a", "b"}}, 100, newBody(small))
+		_, err := s.Put(ctx, plainBucket, "small", []Header{{"a", "b"}}, 100, newBody(small), WriteOptions{})
 		if err == nil {
 			_, err = put(ctx, s, "large", large)
 		}
@@ -236,8 +236,8 @@ func TestCopies(t *testing.T) {
 	})
 	copyTo := func(from, to Key, headers *[]Header) error {
 		return n.do(func(ctx context.Context, s *Store) error {
-			info, err := s.Copy(ctx, testBucket, to, CopySource{Bucket: testBucket, Key: from,
-				Check: func(Info) error { return nil }}, headers)
+			info, err := s.Copy(ctx, plainBucket, to, CopySource{Bucket: testBucket, Key: from,
+				Check: func(Info) error { return nil }}, headers, WriteOptions{})
 			if err == nil && headers != nil && fmt.Sprint(info.Headers) != fmt.Sprint(*headers) {
 				err = fmt.Errorf("headers %v", info.Headers)
 			}
@@ -259,8 +259,8 @@ func TestCopies(t *testing.T) {
 	c.nodes[2].wants("copy of large", large)
 	refused := errors.New("refused")
 	err := n.do(func(ctx context.Context, s *Store) error {
-		_, err := s.Copy(ctx, testBucket, "no", CopySource{Bucket: testBucket, Key: "large",
-			Check: func(Info) error { return refused }}, nil)
+		_, err := s.Copy(ctx, plainBucket, "no", CopySource{Bucket: testBucket, Key: "large",
+			Check: func(Info) error { return refused }}, nil, WriteOptions{})
 		return err
 	})
 	if err != refused {

@@ -69,7 +69,7 @@ func liveHuge(t testing.TB, parts int) {
 	late.wantsLists(parts + 1) // and that of the blocks' own object
 	late.must(o.readInto(parts / 2))
 
-	step("deletion", func(ctx context.Context, s *Store) error { return s.Delete(ctx, testBucket, o.k) })
+	step("deletion", func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, o.k) })
 	c.settle()
 	c.run(time.Duration(2*parts) * roundTrip) // references go one after another
 	for _, n := range c.nodes {

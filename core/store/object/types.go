@@ -178,6 +178,8 @@ type CompleteOptions struct {
 	// SSEC is the customer's key of an encrypted upload. Without it the object is made, but the checksums of
 	// the parts are not known, and none is kept.
 	SSEC *ssec.Key
+	// Condition must hold for the current object. If it does not, the upload stays open.
+	Condition Condition
 }
 
 // CopySource names what a copy reads. Check is called with the source before anything is written; its error

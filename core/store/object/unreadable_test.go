@@ -40,7 +40,7 @@ func (n *testNode) mend() {
 // object completes a multipart upload of a key of two parts, and leaves a third one over.
 func (n *testNode) object(k Key, part []byte) (id UploadID) {
 	n.must(func(ctx context.Context, s *Store) (err error) {
-		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil); err != nil {
+		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, Lock{}); err != nil {
 			return err
 		}
 		for i := range 3 {
@@ -49,7 +49,7 @@ func (n *testNode) object(k Key, part []byte) (id UploadID) {
 				return err
 			}
 		}
-		_, err = s.Complete(ctx, testBucket, k, id, CompleteOptions{Parts: []PartRef{{Number: 1,
+		_, err = s.Complete(ctx, plainBucket, k, id, CompleteOptions{Parts: []PartRef{{Number: 1,
 			ETag: "etag"}, {Number: 2, ETag: "etag"}}, Size: -1, Combine: combineNothing})
 		return err
 	})
@@ -69,7 +69,7 @@ func TestStoryRottenRowLeavesNothing(t *testing.T) {
 		a.must(func(ctx context.Context, s *Store) (err error) {
 			_, first := put(ctx, s, "inline", []byte("old"))
 			_, second := put(ctx, s, "long", long)
-			if aborted, err = s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil); err == nil {
+			if aborted, err = s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, Lock{}); err == nil {
 				_, err = s.PutPart(ctx, testBucket, "aborted", aborted, 1, 100, newBody(part[:100]))
 			}
 			return errors.Join(first, second, err)
@@ -202,7 +202,7 @@ func TestStoryRottenRowBesideAnUpload(t *testing.T) {
 	var id UploadID
 	a.must(func(ctx context.Context, s *Store) (err error) {
 		if _, err = put(ctx, s, "k", []byte("old")); err == nil {
-			id, err = s.CreateUpload(ctx, testBucket, "k", nil, "", "", nil)
+			id, err = s.CreateUpload(ctx, testBucket, "k", nil, "", "", nil, Lock{})
 		}
 		return err
 	})
@@ -222,7 +222,7 @@ func TestStoryRottenRowBesideAnUpload(t *testing.T) {
 	}
 	c.settle()
 	a.must(func(ctx context.Context, s *Store) error {
-		_, err := s.Complete(ctx, testBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
+		_, err := s.Complete(ctx, plainBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
 			ETag: "slow"}}, Size: -1, Combine: combineNothing})
 		return err
 	})

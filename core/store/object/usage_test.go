@@ -61,9 +61,9 @@ func TestUsage(t *testing.T) {
 	after("an empty one", Usage{Objects: 3, Bytes: 100 + 300*kib}, write("c", 0))
 	after("a replacement", Usage{Objects: 3, Bytes: 100 + 50}, write("b", 50))
 	after("a deletion", Usage{Objects: 2, Bytes: 50},
-		func(ctx context.Context, s *Store) error { return s.Delete(ctx, testBucket, "a") })
+		func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, "a") })
 	after("tags", Usage{Objects: 2, Bytes: 50},
-		func(ctx context.Context, s *Store) error { return s.SetTags(ctx, testBucket, "b", "", "x=y") })
+		func(ctx context.Context, s *Store) error { return s.SetTags(ctx, plainBucket, "b", "", "x=y") })
 
 	const part = PartSizeMin
 	done, given := c.upload("done"), c.upload("given up")

@@ -2,7 +2,6 @@ package object
 
 import (
 	"bytes"
-	"context"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
@@ -22,29 +21,15 @@ const NullVersion = "null"
 // ErrBadVersion means that a text names no version of any object.
 var ErrBadVersion = errors.New("invalid version id")
 
-type versioningKey struct{}
-
-// WithVersioning returns a context for writes into a bucket with a versioning. Without it, or if that has
-// changed since, a write takes one more round trip.
-func WithVersioning(ctx context.Context, v bucket.Versioning) context.Context {
-	return context.WithValue(ctx, versioningKey{}, v)
-}
-
-func versioningOf(ctx context.Context) bucket.Versioning {
-	v, _ := ctx.Value(versioningKey{}).(bucket.Versioning)
-	return v
-}
-
-// planned calls write with the versioning that the bucket probably has, and again if replicas know better.
-// Other replicas may have stored a plain write that some refused, so the outcome of a failed repetition is
-// unknown. The refusal of a conditional write is final.
-func planned(ctx context.Context, write func(bucket.Versioning) error) error {
+// planned calls write with the expected versioning state as, and again if replicas report a different one.
+// Some replicas may have stored a plain write that others rejected, so the outcome of a failed retry is
+// unknown. The rejection of a conditional write is final.
+func planned(as bucket.Versioning, conditional bool, write func(bucket.Versioning) error) error {
 	const triesMax = 4 // more can only be needed while the versioning changes
-	as := versioningOf(ctx)
 	for try := 1; ; try++ {
 		err := write(as)
 		now, ok := bucket.PlannedAs(err)
-		if _, conditional := ConditionOf(ctx); try > 1 && !conditional {
+		if try > 1 && !conditional {
 			err = quorum.Incomplete("object", err)
 		}
 		if !ok || try == triesMax {

@@ -56,7 +56,7 @@ func (n *testNode) writes(k Key, data string) (version string) {
 func (n *testNode) removes(k Key, version string) (r Removed) {
 	n.c.t.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
-		r = s.Remove(ctx, testBucket, []Removal{{Key: k, Version: version}})[0]
+		r = s.Remove(ctx, plainBucket, []Removal{{Key: k, Version: version}})[0]
 		return r.Err
 	})
 	return r
@@ -281,7 +281,7 @@ func (c *testCluster) together(all ...func(context.Context, *Store) error) {
 
 func removing(k Key, version string) func(context.Context, *Store) error {
 	return func(ctx context.Context, s *Store) error {
-		return s.Remove(ctx, testBucket, []Removal{{Key: k, Version: version}})[0].Err
+		return s.Remove(ctx, plainBucket, []Removal{{Key: k, Version: version}})[0].Err
 	}
 }
 
@@ -301,10 +301,11 @@ func TestVersionsInARace(t *testing.T) {
 			removing("k", names[3])}
 		if seed%2 == 1 {
 			work[2] = func(ctx context.Context, s *Store) error {
+				var opts WriteOptions
 				if seed%4 == 1 {
-					ctx = WithCondition(ctx, Condition{ETag: "*"})
+					opts.Condition.ETag = "*"
 				}
-				i, err := put(WithVersioning(ctx, bucket.Versioned), s, "k", []byte("new"))
+				i, err := putWith(ctx, s, versionedBucket, "k", []byte("new"), opts)
 				last = i.VersionName
 				return err
 			}
@@ -384,7 +385,7 @@ func TestRoundsOfVersions(t *testing.T) {
 	c.run(time.Second)
 	for what, f := range map[string]func(context.Context, *Store) error{
 		"write": func(ctx context.Context, s *Store) error {
-			_, err := put(WithVersioning(ctx, bucket.Versioned), s, "k", []byte("y"))
+			_, err := putWith(ctx, s, versionedBucket, "k", []byte("y"), WriteOptions{})
 			return err
 		},
 		"read": func(ctx context.Context, s *Store) error { _, err := get(ctx, s, "k"); return err },
@@ -418,8 +419,8 @@ func TestSpaceOfVersions(t *testing.T) {
 		return err
 	})
 	a.must(func(ctx context.Context, s *Store) error {
-		i, err := s.Copy(ctx, testBucket, "k", CopySource{Bucket: testBucket, Key: "k", Version: "null",
-			Check: func(Info) error { return nil }}, nil)
+		i, err := s.Copy(ctx, plainBucket, "k", CopySource{Bucket: testBucket, Key: "k", Version: "null",
+			Check: func(Info) error { return nil }}, nil, WriteOptions{})
 		names = append(names, i.VersionName)
 		return err
 	})
@@ -460,7 +461,7 @@ func TestTagsOfVersions(t *testing.T) {
 	two := a.writes("k", "2")
 	for _, set := range [][2]string{{"null", "n="}, {one, "a="}, {two, "b="}, {"", "c="}} {
 		b.must(func(ctx context.Context, s *Store) error {
-			return s.SetTags(ctx, testBucket, "k", set[0], set[1])
+			return s.SetTags(ctx, plainBucket, "k", set[0], set[1])
 		})
 	}
 	tags := func(name string) (tags string) {

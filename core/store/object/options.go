@@ -1,0 +1,29 @@
+package object
+
+import "granary/core/store/bucket"
+
+// WriteOptions are the per-request parameters of a write. The zero value writes unconditionally, with the
+// bucket's default retention and no legal hold.
+type WriteOptions struct {
+	// Condition must hold for the current object, or the write fails.
+	Condition Condition
+	// Lock is the retention and the legal hold of the new version; its Reading is ignored. If it has no
+	// retention mode, the bucket's default retention applies.
+	Lock Lock
+}
+
+// objectWrite holds the destination and the resolved options of a write that creates an object.
+type objectWrite struct {
+	WriteOptions
+	bucket     bucket.BucketID
+	key        Key
+	versioning bucket.Versioning
+}
+
+// newWrite combines a request's options with the bucket's settings. A default retention starts now.
+func (s *Store) newWrite(b *bucket.Bucket, k Key, o WriteOptions) objectWrite {
+	if d := b.ObjectLock; d != nil && d.Mode != bucket.NoRetention && o.Lock.Mode == bucket.NoRetention {
+		o.Lock.Mode, o.Lock.Until = d.Mode, d.Until(s.env.Wall()).UnixMilli()
+	}
+	return objectWrite{WriteOptions: o, bucket: b.ID, key: k, versioning: b.Versioning}
+}
