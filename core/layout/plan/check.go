@@ -22,7 +22,6 @@ type level struct {
 type class struct {
 	zone     layout.ZoneName
 	capacity float64 // of one node, in units of the bound
-	weights  []float64
 	nodes    []layout.Role
 }
 
@@ -31,9 +30,8 @@ type class struct {
 // low by less than this factor is still noticed.
 const ample = 4
 
-// classes groups the storing nodes by region, zone, capacity and the weights of constraints. Capacities are
-// in units of the bound.
-func classes(roles []layout.Role, bound float64, constraints []Constraint) []class {
+// classes groups the storing nodes by region, zone and capacity. Capacities are in units of the bound.
+func classes(roles []layout.Role, bound float64) []class {
 	var out []class
 	for _, r := range roles {
 		if !r.Stores() {
@@ -41,9 +39,6 @@ func classes(roles []layout.Role, bound float64, constraints []Constraint) []cla
 		}
 		capacity := min(float64(r.Capacity)/bound, ample)
 		c := class{zone: r.Zone, capacity: capacity, nodes: []layout.Role{r}}
-		for _, limit := range constraints {
-			c.weights = append(c.weights, limit.Nodes[r.Node]+limit.Zones[r.Zone])
-		}
 		i, found := slices.BinarySearchFunc(out, c, compareClasses)
 		if found {
 			out[i].nodes = append(out[i].nodes, r)
@@ -56,7 +51,7 @@ func classes(roles []layout.Role, bound float64, constraints []Constraint) []cla
 
 func compareClasses(a, b class) int {
 	return cmp.Or(cmp.Compare(a.zone.Region(), b.zone.Region()), cmp.Compare(a.zone, b.zone),
-		cmp.Compare(a.capacity, b.capacity), slices.Compare(a.weights, b.weights))
+		cmp.Compare(a.capacity, b.capacity))
 }
 
 // levelsOf returns the levels above the nodes: the zones, and the regions if MinRegions > 1.
@@ -161,7 +156,7 @@ func (m *maker) check() {
 
 func checkBound(roles []layout.Role, p layout.Params, bound *layout.Bound) Check {
 	exact, _ := bound.Usable.Float64()
-	all := classes(roles, exact, nil)
+	all := classes(roles, exact)
 	levels := levelsOf(all, roles, p)
 	c := Check{Program: "classes"}
 	least := &newAggregate(all, p.Replicas, levels).program

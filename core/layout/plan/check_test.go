@@ -1,18 +1,15 @@
 package plan
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
 
 	"granary/core/layout"
-	"granary/core/rt"
 )
 
 // init asks for more random cases than rapid's default; -rapid.checks on the command line still wins.
@@ -59,7 +56,7 @@ func TestCheck(t *testing.T) {
 		if got.Program != "classes" || got.Error != "" || got.Alarms != 0 {
 			t.Fatalf("%+v", got)
 		}
-		all := classes(c.roles, floatOf(c.bound), nil)
+		all := classes(c.roles, floatOf(c.bound))
 		levels := levelsOf(all, c.roles, c.params)
 		value, _, err := newCuts(all, c.params.Replicas, levels).solve()
 		if err != nil || math.Abs(value+1) > checkTolerance {
@@ -114,65 +111,6 @@ func TestCheckSizes(t *testing.T) {
 			t.Errorf("%d nodes: %+v, want %s", len(tt.roles), got, tt.program)
 		}
 	}
-}
-
-// TestConstrain: no constraint changes nothing; those of a zone work as if its nodes were smaller.
-func TestConstrain(t *testing.T) {
-	p := layout.DefaultParams()
-	neptune := map[layout.ZoneName]float64{"neptune": 1}
-	everywhere := map[layout.ZoneName]float64{"neptune": 1, "atuin": 1, "jupiter": 1}
-	tests := []struct {
-		name        string
-		constraints []Constraint
-		want        float64
-	}{
-		{"none", nil, 15},
-		{"slack", []Constraint{{Zones: neptune, AtMost: 15 * terabyte}}, 15},
-		{"a zone", []Constraint{{Zones: neptune, AtMost: 8 * terabyte}}, 8},
-		{"a node", []Constraint{{Nodes: map[rt.NodeID]float64{node(5): 1}, AtMost: 0}}, 10},
-		{"everything", []Constraint{{Zones: everywhere, AtMost: 30 * terabyte}}, 10},
-		{"half a replica", []Constraint{{Nodes: map[rt.NodeID]float64{node(1): 1}, Usable: -0.5}}, 0},
-	}
-	for _, tt := range tests {
-		got, err := Constrain(talk(), p, tt.constraints...)
-		if err != nil || math.Abs(got.Usable/terabyte-tt.want) > 1e-6 {
-			t.Errorf("%s: %+v, %v; want %g TB", tt.name, got, err, tt.want)
-		}
-	}
-	if _, err := Constrain(randomCluster(1000, 10), p); !errors.Is(err, ErrTooLarge) {
-		t.Errorf("1000 sorts of nodes: %v, want ErrTooLarge", err)
-	}
-	if _, err := Constrain(talk(), p, Constraint{AtMost: -1}); err == nil {
-		t.Error("less than nothing may be stored")
-	}
-}
-
-// TestConstrainTwin: a limit on what some nodes store together has the same effect as smaller nodes.
-func TestConstrainTwin(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		c := genCluster().Draw(t, "cluster")
-		smaller := slices.Clone(c.roles)
-		var constraints []Constraint
-		for range rapid.IntRange(0, 2).Draw(t, "constraints") {
-			i := rapid.IntRange(0, len(smaller)-1).Draw(t, "which")
-			if smaller[i].Capacity == 0 {
-				continue
-			}
-			smaller[i].Capacity = rapid.Uint64Range(1, smaller[i].Capacity).Draw(t, "most")
-			constraints = append(constraints, Constraint{
-				Nodes: map[rt.NodeID]float64{smaller[i].Node: 1}, AtMost: float64(smaller[i].Capacity),
-			})
-		}
-		bound, err := layout.NewBound(smaller, c.params)
-		if err != nil {
-			t.Fatal(err)
-		}
-		want, _ := bound.Usable.Float64()
-		got, err := Constrain(c.roles, c.params, constraints...)
-		if err != nil || math.Abs(got.Usable-want) > 1e-9*want+1e-9*floatOf(c.bound) {
-			t.Fatalf("%v, %v; want %g", got, err, want)
-		}
-	})
 }
 
 func floatOf(b *layout.Bound) float64 {

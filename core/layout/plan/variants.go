@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"granary/core/layout"
@@ -56,36 +55,6 @@ func tolerating(in Input, tolerance int) FrontierPoint {
 		f.Bytes += mv.bytes
 	}
 	return f
-}
-
-// Within returns the least tolerance with which the layout that follows in.Previous copies at most so many
-// bytes. It is for a change that must be fast. A greater tolerance moves less.
-//
-// Errors: those of layout.Assign; ErrUnreachable if even the greatest tolerance copies more. Cost: a dozen
-// layouts.
-func Within(in Input, bytes uint64) (FrontierPoint, error) {
-	if in.Previous == nil {
-		return FrontierPoint{}, fmt.Errorf("plan: a first layout copies nothing")
-	}
-	if _, err := layout.Assign(in.Roles, in.Params, in.Previous); err != nil {
-		return FrontierPoint{}, err
-	}
-	in.Roles = sortedRoles(in.Roles)
-	least := tolerating(in, layout.ToleranceMax)
-	if least.Bytes > bytes {
-		return least, fmt.Errorf("plan: %s to copy: %w: with a tolerance of %s it is still %s;"+
-			" make a smaller change", formatBytes(bytes), ErrUnreachable,
-			formatTolerance(layout.ToleranceMax), formatBytes(least.Bytes))
-	}
-	low := -1 // copies more
-	for least.Tolerance-low > 1 {
-		if f := tolerating(in, low+(least.Tolerance-low)/2); f.Bytes > bytes {
-			low = f.Tolerance
-		} else {
-			least = f
-		}
-	}
-	return least, nil
 }
 
 // losses computes the cluster without each zone and each node.
