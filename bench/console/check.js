@@ -1,6 +1,6 @@
-// Uses the console in Chromium, on a real node and on simulated clusters: node check.js [CHECK...]
-// Each screen must pass axe, and fit three widths. Its pictures go to bin/screenshots.
-// UPDATE=1 rewrites the words of the first pages in testdata.
+// Tests the console in Chromium against a real node and simulated clusters: node check.js [CHECK...]
+// Each screen must pass the axe accessibility checks and fit three viewport widths. Screenshots are saved in
+// bin/screenshots. UPDATE=1 rewrites the golden overview texts in testdata.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -10,7 +10,7 @@ import { bin, browser, drawn, firstBucket, open, press, require, scene, start } 
 
 let screens = 0;
 
-async function inspect(page, name) {
+async function checkScreen(page, name) {
   if (!(await page.evaluate("Boolean(window.axe)"))) await page.evaluate(require("axe-core").source);
   const fullPage = !(await page.locator("dialog").count());
   for (const [width, colorScheme] of [
@@ -23,76 +23,76 @@ async function inspect(page, name) {
     await page.setViewportSize({ width, height: 800 });
     await page.emulateMedia({ colorScheme });
     await page.screenshot({ path: `${bin}screenshots/${view}.png`, fullPage, caret: "initial" });
-    const faults = await page.evaluate(async () => [
+    const violations = await page.evaluate(async () => [
       ...(await axe.run({ preload: false, rules: { "target-size": { enabled: true } } })).violations.map(
         v => `${v.id}: ${v.nodes[0].html}: ${v.nodes[0].failureSummary}`,
       ),
       ...(document.documentElement.scrollWidth > innerWidth ? ["the page is wider than the window"] : []),
     ]);
-    for (const fault of faults) console.log(`FAILED ${view}: ${fault}`);
-    if (faults.length) process.exitCode = 1;
+    for (const violation of violations) console.log(`FAILED ${view}: ${violation}`);
+    if (violations.length) process.exitCode = 1;
   }
   screens++;
 }
 
-const sees = (page, text) => page.getByText(text).first().waitFor();
-const follow = (page, name) => page.getByRole("link", { name, exact: true }).click();
+const expectText = (page, text) => page.getByText(text).first().waitFor();
+const followLink = (page, name) => page.getByRole("link", { name, exact: true }).click();
 
-async function visit(page, name) {
-  await follow(page, name);
+async function visitPage(page, name) {
+  await followLink(page, name);
   await page.getByRole("heading", { name, level: 1 }).waitFor();
   await drawn(page);
 }
 
-// firstPage compares the words of the first page with a golden file. Numbers depend on the simulation's
-// schedule.
-async function firstPage(page, name) {
+// checkOverview compares the text of the overview page with a golden file. Numbers are masked, because they
+// depend on the simulation's schedule.
+async function checkOverview(page, name) {
   const file = new URL(`testdata/${name}.txt`, import.meta.url);
-  const words =
+  const text =
     (await page.locator("#page").innerText())
       .replace(/\n+/g, "\n")
       .replace(/(?<![-\w.])\d[\d.]*(?= (of|%|.B))/g, "N")
       .replace(/\S+(?= will be full)/, "X") + "\n";
-  if (process.env.UPDATE) writeFileSync(file, words);
-  assert.equal(words, readFileSync(file, "utf8"));
-  await inspect(page, name);
+  if (process.env.UPDATE) writeFileSync(file, text);
+  assert.equal(text, readFileSync(file, "utf8"));
+  await checkScreen(page, name);
 }
 
-async function planner(page) {
+async function checkLayoutPlanner(page) {
   await page.getByRole("button", { name: "lyon-2" }).click();
-  await sees(page, "All requests go on without lyon-2");
+  await expectText(page, "No requests fail without lyon-2");
   await press(page, "Close");
-  await visit(page, "Usage");
-  await inspect(page, "usage");
-  await visit(page, "Layout");
-  await inspect(page, "layout");
-  await press(page, "What if…");
-  await page.getByLabel("in the site").fill("nantes");
+  await visitPage(page, "Usage");
+  await checkScreen(page, "usage");
+  await visitPage(page, "Layout");
+  await checkScreen(page, "layout");
+  await press(page, "Simulate…");
+  await page.getByLabel("Add a node in zone").fill("nantes");
   await page.getByLabel("capacity").fill("150M");
-  await press(page, "Show");
-  await sees(page, "new · 150.0 MB");
-  await inspect(page, "what-if");
-  await press(page, "Change a node");
-  await page.getByLabel("Take it out").check();
+  await press(page, "Simulate");
+  await expectText(page, "new · 150.0 MB");
+  await checkScreen(page, "simulation");
+  await press(page, "Change a role");
+  await page.getByLabel("Remove the node").check();
   await press(page, "Stage");
-  await sees(page, "lille-1 · leaves");
+  await expectText(page, "lille-1 · removed");
   await press(page, "Apply…");
   for (const box of await page.getByRole("checkbox").all()) await box.check();
-  await inspect(page, "apply");
+  await checkScreen(page, "apply");
   await press(page, "Apply");
-  await sees(page, "The layout is changing");
+  await expectText(page, "Layout migration from");
 }
 
-async function jobs(page) {
-  await visit(page, "Jobs");
+async function checkJobs(page) {
+  await visitPage(page, "Jobs");
   await press(page, "Pause");
   await press(page.getByRole("dialog"), "Pause");
   await page.getByRole("button", { name: "Resume" }).waitFor();
-  await inspect(page, "jobs");
+  await checkScreen(page, "jobs");
 }
 
-// drop drags a folder of this machine onto the objects.
-async function drop(page, folder) {
+// dropFolder drags a local folder onto the object browser.
+async function dropFolder(page, folder) {
   const devtools = await page.context().newCDPSession(page),
     { x, y } = await page.locator("th").first().boundingBox();
   for (const type of ["dragEnter", "dragOver", "drop"]) {
@@ -105,44 +105,44 @@ async function drop(page, folder) {
   }
 }
 
-async function objects(page, folder) {
-  const odd = "<b>a+b %41 #é?'.html",
+async function checkObjectBrowser(page, folder) {
+  const awkwardName = "<b>a+b %41 #é?'.html",
     markup = "<h1>not a heading</h1>";
   mkdirSync(folder);
-  writeFileSync(`${folder}/${odd}`, markup);
+  writeFileSync(`${folder}/${awkwardName}`, markup);
   await page.screenshot({ path: folder + "/beach.png", caret: "initial" });
   for (let i = 10; i < 36; i++) writeFileSync(`${folder}/day-${i}.txt`, "");
-  await drop(page, folder);
-  await sees(page, "Uploaded 28 of 28 files");
-  await sees(page, "trip/");
-  await inspect(page, "bucket");
-  await drop(page, folder);
-  await sees(page, "Replace 28 objects?");
+  await dropFolder(page, folder);
+  await expectText(page, "Uploaded 28 of 28 files");
+  await expectText(page, "trip/");
+  await checkScreen(page, "bucket");
+  await dropFolder(page, folder);
+  await expectText(page, "Overwrite 28 objects?");
   await press(page, "Cancel");
-  await follow(page, "trip/");
+  await followLink(page, "trip/");
   await press(page, "beach.png");
   await page.getByAltText("Preview").evaluate(image => image.decode());
-  await inspect(page, "preview");
+  await checkScreen(page, "preview");
   await press(page, "Close");
-  await press(page, odd);
-  await sees(page, markup);
+  await press(page, awkwardName);
+  await expectText(page, markup);
   const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Download")]);
   assert.equal(readFileSync(await download.path(), "utf8"), markup);
   await press(page, "Close");
-  const row = page.getByRole("row").filter({ hasText: odd });
-  await press(row, "Link");
-  await press(page, "Make link");
+  const row = page.getByRole("row").filter({ hasText: awkwardName });
+  await press(row, "Share");
+  await press(page, "Create link");
   const url = await page.locator("dialog pre").innerText();
   assert.equal(await (await fetch(url)).text(), markup);
   assert.equal((await fetch(url, { method: "DELETE" })).status, 403);
   await press(page, "Close");
   await press(row, "Delete");
-  await inspect(page, "delete");
+  await checkScreen(page, "delete");
   await press(page.getByRole("dialog"), "Delete");
   await row.waitFor({ state: "detached" });
   assert.equal((await fetch(url)).status, 404);
-  await follow(page, "Next page");
-  await sees(page, "day-35.txt");
+  await followLink(page, "Next page");
+  await expectText(page, "day-35.txt");
   await assert.rejects(
     page.evaluate(() => {
       document.createElement("p").innerHTML = "text";
@@ -151,79 +151,79 @@ async function objects(page, folder) {
   );
 }
 
-// keyByKeyboard creates a key without the mouse.
-async function keyByKeyboard(page) {
-  await visit(page, "Keys");
+// createKeyByKeyboard creates an access key without using the mouse.
+async function createKeyByKeyboard(page) {
+  await visitPage(page, "Access keys");
   for (const key of ["Tab", "Enter", ..."anna", "Tab", "Space", "Enter"]) await page.keyboard.press(key);
-  await sees(page, "AWS_SECRET_ACCESS_KEY");
+  await expectText(page, "AWS_SECRET_ACCESS_KEY");
   await page.keyboard.press("Escape");
   await page.getByRole("row", { name: /anna.*yes/ }).waitFor();
-  await inspect(page, "keys");
+  await checkScreen(page, "keys");
 }
 
-async function access(page, granary) {
+async function checkAccessControl(page, granary) {
   const allowed = () => granary("bucket", "info", "holidays", "--json").match(/"read": true/g).length;
-  await visit(page, "Buckets");
-  await inspect(page, "buckets");
-  await follow(page, "holidays");
+  await visitPage(page, "Buckets");
+  await checkScreen(page, "buckets");
+  await followLink(page, "holidays");
   await press(page, "Set quota");
   await page.getByLabel("Size").fill("1.5G");
   await press(page, "Set");
-  await sees(page, "of 1.5 GB");
+  await expectText(page, "of 1.5 GB");
   await press(page, "Delete bucket");
   await press(page, "Delete");
-  await sees(page, "delete its objects and uploads first");
+  await expectText(page, "delete its objects and uploads first");
   await press(page, "Cancel");
-  await press(page, "Allow a key");
+  await press(page, "Grant access");
   await page.getByRole("combobox").selectOption(JSON.parse(granary("key", "info", "anna", "--json")).id);
-  await press(page, "Allow");
-  await follow(page, "anna");
-  await sees(page, "What it may do");
+  await press(page, "Grant");
+  await followLink(page, "anna");
+  await expectText(page, "Bucket permissions");
   assert.equal(allowed(), 2);
-  await inspect(page, "key");
+  await checkScreen(page, "key");
   await press(page, "Rotate");
   await press(page, "Rotate");
   await press(page, "Close");
   await press(page, "Revoke");
   await press(page, "Revoke");
-  await sees(page, "New key");
+  await expectText(page, "New key");
   assert.equal(allowed(), 1);
-  await visit(page, "Traffic");
-  await sees(page, "403 SignatureDoesNotMatch");
-  await inspect(page, "traffic");
+  await visitPage(page, "Traffic");
+  await expectText(page, "403 SignatureDoesNotMatch");
+  await checkScreen(page, "traffic");
 }
 
-// reader finds a link used, and signs in with a token that may only read.
-async function reader(link, granary) {
+// checkReadOnly verifies that a used sign-in link is rejected, then signs in with a read-only token.
+async function checkReadOnly(link, granary) {
   const page = await open(link);
   const signIn = async name => {
     await page.getByLabel("Token").fill(granary("token", "create", name, "--scope", "read").split("\n")[0]);
     await press(page, "Sign in");
-    await sees(page, "Scope: read");
+    await expectText(page, "Scope: read");
   };
-  await sees(page, "This link was used already");
-  await inspect(page, "sign-in");
+  await expectText(page, "This link was used already");
+  await checkScreen(page, "sign-in");
   await signIn("phone");
-  await visit(page, "Buckets");
-  await follow(page, "holidays");
-  await sees(page, "Browsing objects needs the scope keys");
+  await visitPage(page, "Buckets");
+  await followLink(page, "holidays");
+  await expectText(page, "Browsing objects requires scope keys");
   assert.equal(await page.locator("main button").count(), 0);
   await press(page, "Sign out");
-  await sees(page, "With a link");
+  await expectText(page, "With a link");
 
-  // A reload asks only for the page's data, and that request notices a revoked token.
+  // A reload requests only the page's data, and that request must detect a revoked token.
   await signIn("tablet");
-  await visit(page, "Jobs");
+  await visitPage(page, "Jobs");
   granary("token", "delete", "tablet");
-  const asked = [];
-  page.on("request", request => asked.push(...(request.url().match(/\/v1\/.*/) ?? [])));
+  const requested = [];
+  page.on("request", request => requested.push(...(request.url().match(/\/v1\/.*/) ?? [])));
   await page.reload();
-  await sees(page, "With a link");
-  assert.deepEqual(asked, ["/v1/jobs"]);
+  await expectText(page, "With a link");
+  assert.deepEqual(requested, ["/v1/jobs"]);
   await page.close();
 }
 
-async function real() {
+async function checkRealNode() {
   const folder = mkdtempSync(tmpdir() + "/console-"),
     data = ["--data", folder + "/data"];
   process.on("exit", () => rmSync(folder, { recursive: true }));
@@ -241,32 +241,32 @@ async function real() {
     page = await open(link);
   assert.doesNotMatch(page.url(), /code/);
   await firstBucket(page);
-  await objects(page, folder + "/trip");
-  await keyByKeyboard(page);
-  await access(page, granary);
-  await reader(link, granary);
+  await checkObjectBrowser(page, folder + "/trip");
+  await createKeyByKeyboard(page);
+  await checkAccessControl(page, granary);
+  await checkReadOnly(link, granary);
   await page.goto(linkIn(granary("console", "--scope=admin")));
   await press(page, "Verify now");
   await press(page, "Verify");
-  await sees(page, /Verified.*: intact/);
+  await expectText(page, /Verified.*: intact/);
   child.kill();
-  await sees(page, "The node does not answer");
-  await inspect(page, "no-answer");
+  await expectText(page, "The node is not responding");
+  await checkScreen(page, "no-answer");
   await page.close();
 }
 
 const scenes = {
-  healthy: planner,
+  healthy: checkLayoutPlanner,
   "site-down": null,
   "two-sites-down": null,
   "disk-lost": null,
-  "layout-changing": jobs,
+  "layout-changing": checkJobs,
 };
 for (const name of process.argv.length > 2 ? process.argv.slice(2) : ["real", ...Object.keys(scenes)]) {
   console.log("==", name);
   await (name === "real"
-    ? real()
-    : scene(name, page => firstPage(page, name).then(() => scenes[name]?.(page))));
+    ? checkRealNode()
+    : scene(name, page => checkOverview(page, name).then(() => scenes[name]?.(page))));
 }
 await browser.close();
 console.log(`${process.exitCode ? "FAILED" : "passed"}: ${screens} screens, each in four views`);

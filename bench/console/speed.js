@@ -1,7 +1,6 @@
-// Times the pages with 100 simulated nodes and 10,000 buckets, and fails if a median is 100 ms or more. A
-// click is timed from the change of the address, a reload from the request for the document. Both end when
-// the frame with the page's data has been rendered. One thread does the work of all nodes; their network has
-// no delay.
+// Measures page load latency with 100 simulated nodes and 10,000 buckets, and fails if a median is 100 ms or
+// more. A click is timed from the URL change and a reload from the document request, each until the frame
+// with the page's data is rendered. All nodes share one thread, and the simulated network has no latency.
 
 import { loadavg } from "node:os";
 import { browser, scene } from "./browser.js";
@@ -9,7 +8,7 @@ import { browser, scene } from "./browser.js";
 const limit = 100,
   rounds = 5;
 
-// stopwatch runs in the page.
+// stopwatch is injected into the page to record when rendering finishes.
 function stopwatch() {
   window.rendered = () =>
     new Promise(done =>
@@ -22,11 +21,11 @@ function stopwatch() {
   window.loaded = rendered();
 }
 
-// A second passes in the cluster before each load, so that the node must ask the others again.
+// tick advances the cluster by a second before each load, so that the node must query its peers again.
 const tick = page => fetch(new URL("/tick", page.url()), { method: "POST" });
-const click = (page, address) => tick(page).then(() => go(page, address));
+const click = (page, address) => tick(page).then(() => navigate(page, address));
 
-const go = (page, address) =>
+const navigate = (page, address) =>
   page.evaluate(async address => {
     const began = performance.now();
     location.hash = address;
@@ -45,7 +44,7 @@ await scene("large", async page => {
   await click(page, "keys?text=team-99");
   const key = (await page.locator("td a").getAttribute("href")).slice(1);
   const pages = [
-    // each with a text that proves that it has its data
+    // Each URL fragment is paired with text that appears only once the page's data has loaded.
     ["overview", "nice-20"],
     ["buckets", "project-0023"],
     ["buckets?text=9999", "project-9999"],
@@ -59,7 +58,7 @@ await scene("large", async page => {
   ].map(([address, proof]) => ({ address, proof, clicks: [], reloads: [] }));
   for (const [times, load] of [
     ["clicks", click],
-    ["reloads", (page, to) => go(page, to).then(() => reload(page))],
+    ["reloads", (page, to) => navigate(page, to).then(() => reload(page))],
   ]) {
     for (const p of Array(rounds).fill(pages).flat()) {
       p[times].push(await load(page, p.address));
@@ -68,17 +67,17 @@ await scene("large", async page => {
       }
     }
   }
-  console.log(`Median (least to most) of ${rounds}, in ms; load average ${loadavg()[0].toFixed(1)}\n`);
+  console.log(`Median (min to max) of ${rounds}, in ms; load average ${loadavg()[0].toFixed(1)}\n`);
   console.log("| page | click | reload |\n|---|---|---|");
   for (const p of pages)
-    console.log(`| ${p.address.replace(/\?id.*/, "")} | ${judge(p.clicks)} | ${judge(p.reloads)} |`);
+    console.log(`| ${p.address.replace(/\?id.*/, "")} | ${summarize(p.clicks)} | ${summarize(p.reloads)} |`);
   console.log(
     `\nThe planner, for one more node: ${Math.round(await click(page, "layout?if&zone=nice&size=4T"))} ms`,
   );
 });
 await browser.close();
 
-function judge(times) {
+function summarize(times) {
   const sorted = times.map(Math.round).sort((a, b) => a - b),
     median = sorted[rounds >> 1];
   if (median >= limit) process.exitCode = 1;

@@ -1,18 +1,18 @@
-// The admin API, and the token by which the page uses it.
+// The admin API client and the session that authenticates it.
 
 const scopes = ["read", "keys", "admin"];
 
-// session returns the secret and the scope of the token; null: nobody is signed in. A token never changes its
-// scope, so no page waits to ask for it. The node checks the token with each request.
+// session returns the stored token's secret and scope, or null if nobody is signed in. A token's scope never
+// changes, so it is cached here to save a request per page. The node still checks the token on every request.
 export const session = () => JSON.parse(sessionStorage.session ?? localStorage.session ?? null);
 const secret = () => session()?.secret;
 
-export const may = scope => scopes.indexOf(session()?.scope) >= scopes.indexOf(scope);
+export const hasScope = scope => scopes.indexOf(session()?.scope) >= scopes.indexOf(scope);
 
-// path is a tag for templates. It escapes each value for a URL.
+// path is a template tag that URL-encodes each interpolated value.
 export const path = (texts, ...values) => String.raw(texts, ...values.map(v => encodeURIComponent(v ?? "")));
 
-export async function call(method, target, body, token = secret()) {
+export async function callAPI(method, target, body, token = secret()) {
   const response = await fetch("/v1/" + target, {
     method,
     body: body && JSON.stringify(body),
@@ -20,35 +20,36 @@ export async function call(method, target, body, token = secret()) {
     cache: "no-store",
     signal: AbortSignal.timeout(40_000),
   }).catch(() => {
-    throw new Error("The node does not answer.");
+    throw new Error("The node is not responding.");
   });
-  const answer = await response.json().catch(() => null);
-  if (response.ok && answer) return answer;
-  if (response.status === 401 && token === secret()) forget();
-  const text = [answer?.message ?? `The answer has the status ${response.status}.`, answer?.hint];
+  const result = await response.json().catch(() => null);
+  if (response.ok && result) return result;
+  if (response.status === 401 && token === secret()) clearSession();
+  const text = [result?.message ?? `The request failed with status ${response.status}.`, result?.hint];
   throw Object.assign(new Error(text.filter(Boolean).join("\n")), { status: response.status });
 }
 
-export const get = target => call("GET", target);
+export const get = target => callAPI("GET", target);
 
-// useLink begins a session, which all tabs share. It ends within hours.
-export async function useLink(code) {
-  const { secret, scope } = await call("POST", "session", undefined, code);
-  forget();
+// signInWithLink exchanges a sign-in link's code for a session. The session expires within hours, so it is
+// kept in localStorage and shared by all tabs.
+export async function signInWithLink(code) {
+  const { secret, scope } = await callAPI("POST", "session", undefined, code);
+  clearSession();
   localStorage.session = JSON.stringify({ secret, scope });
 }
 
-// useToken signs in with a token, which may be valid for years. So only this tab keeps it.
-export async function useToken(secret) {
-  const { scope } = await call("GET", "session", undefined, secret).catch(error => {
-    throw error.status === 401 ? new Error("This token is unknown, or has expired.") : error;
+// signInWithToken signs in with an admin token. Tokens can be valid for years, so only this tab stores it.
+export async function signInWithToken(secret) {
+  const { scope } = await callAPI("GET", "session", undefined, secret).catch(error => {
+    throw error.status === 401 ? new Error("The token is invalid or has expired.") : error;
   });
   sessionStorage.session = JSON.stringify({ secret, scope });
 }
 
-export const signOut = () => call("DELETE", "session").finally(forget);
+export const signOut = () => callAPI("DELETE", "session").finally(clearSession);
 
-function forget() {
+function clearSession() {
   delete sessionStorage.session;
   delete localStorage.session;
 }

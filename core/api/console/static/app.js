@@ -1,103 +1,117 @@
-// The frame: it signs in, and shows the page that the address names, as in #bucket?name=photos.
-// A page is a module. Its default export gets the parameters and returns elements. With live it is renewed.
+// The application shell: sign-in, and routing by URL fragment, such as #bucket?name=photos.
+// Each page is a module. Its default export takes the query parameters and returns DOM elements. A page that
+// exports live = true is refreshed periodically.
 
-import { session, signOut, useLink, useToken } from "./api.js";
-import { attempt, button, command, complain, field, fill, h, nodes, refresh, say, title } from "./ui.js";
+import { session, signInWithLink, signInWithToken, signOut } from "./api.js";
+import {
+  button,
+  command,
+  field,
+  flattenChildren,
+  h,
+  pageHeader,
+  refresh,
+  runAction,
+  setChildren,
+  showError,
+  showStatus,
+} from "./ui.js";
 
-const liveEvery = 5000; // ms
-const parents = new Map([
+const refreshInterval = 5000; // ms
+const parentPages = new Map([
   ["bucket", "buckets"],
   ["key", "keys"],
 ]);
 const view = document.getElementById("page"),
   menu = document.querySelector("nav");
-const controls = () => [...view.querySelectorAll("h1, a, button, input")];
-let latest = 0,
+const focusableElements = () => [...view.querySelectorAll("h1, a, button, input")];
+let latestLoad = 0,
   timer,
-  shown;
+  renderedHash;
 
-async function load() {
+async function loadPage() {
   let [name, query] = location.hash.slice(1).split("?");
   const params = Object.fromEntries(new URLSearchParams(query));
   if (name === "sign-in") {
     history.replaceState(null, "", "#overview");
-    await useLink(params.code).catch(complain);
+    await signInWithLink(params.code).catch(showError);
   }
-  if (!parents.has(name) && ![...menu.children].some(a => a.hash === "#" + name)) name = "overview";
-  for (const a of menu.children) a.ariaCurrent = a.hash === "#" + (parents.get(name) ?? name) ? "page" : null;
-  if (!session()) return { content: signIn() };
+  if (!parentPages.has(name) && ![...menu.children].some(a => a.hash === "#" + name)) name = "overview";
+  for (const a of menu.children)
+    a.ariaCurrent = a.hash === "#" + (parentPages.get(name) ?? name) ? "page" : null;
+  if (!session()) return { content: signInForm() };
   try {
     const page = await import(`./${name}.js`);
     return { content: await page.default(params), live: page.live };
   } catch (error) {
-    return error.status === 401 ? { content: signIn() } : { error, live: true };
+    return error.status === 401 ? { content: signInForm() } : { error, live: true };
   }
 }
 
-// show draws the page. An answer that a newer request has overtaken is dropped.
-async function show() {
-  const turn = ++latest;
+// showPage loads and renders the current page. It discards the result if a newer load has started since.
+async function showPage() {
+  const thisLoad = ++latestLoad;
   clearTimeout(timer);
-  timer = setTimeout(() => markStale(new Error("The node takes long to answer.")), liveEvery);
+  timer = setTimeout(() => markStale(new Error("The node is responding slowly.")), refreshInterval);
   view.ariaBusy = true;
-  const { content, live, error } = await load();
-  if (turn !== latest) return;
+  const { content, live, error } = await loadPage();
+  if (thisLoad !== latestLoad) return;
   clearTimeout(timer);
-  if (content || shown !== location.hash) draw(content ?? [title("This page cannot be shown")]);
+  if (content || renderedHash !== location.hash) render(content ?? [pageHeader("Failed to load this page")]);
   markStale(error);
-  if (live) timer = setTimeout(renew, liveEvery);
+  if (live) timer = setTimeout(autoRefresh, refreshInterval);
   view.ariaBusy = false;
 }
 
-// markStale keeps an old answer from passing for a new one.
+// markStale grays out the page and shows the error after a failed refresh. Without an error it undoes both.
 function markStale(error) {
   if (error || view.classList.contains("stale")) {
-    complain(error && new Error(error.message + "\nWhat you see may be out of date."));
+    showError(error && new Error(error.message + "\nThe data shown may be out of date."));
   }
   view.classList.toggle("stale", Boolean(error));
 }
 
-// renew shows the page again, unless nobody looks at it, or a dialog is open.
-function renew() {
-  if (document.hidden || document.querySelector("dialog")) timer = setTimeout(renew, 500);
-  else show();
+// autoRefresh reloads a live page, postponing the reload while the tab is hidden or a dialog is open.
+function autoRefresh() {
+  if (document.hidden || document.querySelector("dialog")) timer = setTimeout(autoRefresh, 500);
+  else showPage();
 }
 
-// draw replaces the page, and keeps the keyboard's place in it.
-function draw(content) {
-  const same = shown === location.hash,
-    focus = controls().indexOf(document.activeElement);
-  const parts = nodes(content),
+// render replaces the page's content and preserves the keyboard focus.
+function render(content) {
+  const samePage = renderedHash === location.hash,
+    focus = focusableElements().indexOf(document.activeElement);
+  const parts = flattenChildren(content),
     old = [...view.children];
-  if (same && parts.length === old.length)
+  if (samePage && parts.length === old.length)
     parts.forEach((p, i) => p.isEqualNode(old[i]) || old[i].replaceWith(p));
-  else fill(view, parts);
+  else setChildren(view, parts);
   const scope = session()?.scope;
-  if (!same || menu.hidden === Boolean(scope)) {
-    fill(
+  if (!samePage || menu.hidden === Boolean(scope)) {
+    setChildren(
       document.getElementById("session"),
       scope && [h("small", "Scope: " + scope), button("Sign out", () => signOut().finally(refresh), "link")],
     );
   }
   menu.hidden = !scope;
-  shown = location.hash;
+  renderedHash = location.hash;
   document.title = view.querySelector("h1").textContent + " · granary";
-  controls()[same ? focus : 0]?.focus({ preventScroll: true });
-  if (!same) scrollTo(0, 0);
+  focusableElements()[samePage ? focus : 0]?.focus({ preventScroll: true });
+  if (!samePage) scrollTo(0, 0);
 }
 
-function signIn() {
+function signInForm() {
   const submit = h("button.primary", "Sign in");
   const onsubmit = event => {
     event.preventDefault();
-    attempt(submit, () => useToken(event.target.elements.token.value.trim()).then(refresh));
+    runAction(submit, () => signInWithToken(event.target.elements.token.value.trim()).then(refresh));
   };
   return [
-    title("Sign in"),
+    pageHeader("Sign in"),
     h(
       "div.card.narrow",
       h("h2", "With a link"),
-      h("p", "Run this on the node's machine, and open the link that it prints."),
+      h("p", "Run this command on the node and open the link that it prints."),
       command`sudo granary console`,
     ),
     h(
@@ -111,13 +125,13 @@ function signIn() {
   ];
 }
 
-addEventListener("refresh", show);
-addEventListener("click", () => say(""));
+addEventListener("refresh", showPage);
+addEventListener("click", () => showStatus(""));
 addEventListener("hashchange", () => {
   for (const open of document.querySelectorAll("dialog")) open.close();
-  shown = null;
-  complain(null);
-  say("");
-  show();
+  renderedHash = null;
+  showError(null);
+  showStatus("");
+  showPage();
 });
-show();
+showPage();

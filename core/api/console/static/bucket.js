@@ -1,71 +1,74 @@
-// One bucket: its objects, and who may do what in it.
+// The bucket page: objects, permissions, quota and policy.
 
-import { call, get, may, path } from "./api.js";
-import { granted, keyOptions, permissions, sizeOf } from "./buckets.js";
-import { objects } from "./objects.js";
+import { callAPI, get, hasScope, path } from "./api.js";
+import { formatBucketSize, grantedPermissions, keyOptions, permissions } from "./buckets.js";
+import { objectBrowser } from "./objects.js";
 import {
-  ask,
+  badge,
   button,
-  check,
-  choice,
+  checkbox,
   command,
-  count,
+  displayName,
+  dropdown,
   field,
+  formDialog,
   h,
   link,
-  nameOf,
-  needs,
+  pageHeader,
   parseSize,
+  pluralize,
+  scopeNotice,
   section,
-  state,
   table,
-  title,
 } from "./ui.js";
 
 export default async function (params) {
   const [b, keys] = await Promise.all([get(path`buckets/${params.name}`), get("keys")]);
   const keyOf = grant => keys.find(k => k.id === grant.key) ?? { id: grant.key };
-  // The key with the most permissions signs; of equal ones, the owner.
+  // Sign S3 requests with the unexpired key that has the most permissions, preferring the owner.
   const rank = g => 4 * g.read + 2 * g.write + (g.key === b.owner);
   const signer = b.grants
     .toSorted((x, y) => rank(y) - rank(x))
     .map(keyOf)
     .find(k => !k.expires || new Date(k.expires) > Date.now());
   return [
-    title(
+    pageHeader(
       b.name,
       h(
         "small",
-        b.usage ? `${count(b.usage.objects, "object")} · ${sizeOf(b)} ` : b.usage_error,
-        b.public && state("warn", "public"),
+        b.usage ? `${pluralize(b.usage.objects, "object")} · ${formatBucketSize(b)} ` : b.usage_error,
+        b.public && badge("warn", "public"),
       ),
-      may("keys") && [button("Set quota", () => setQuota(b)), button("Delete bucket", () => remove(b))],
+      hasScope("keys") && [
+        button("Set quota", () => setQuota(b)),
+        button("Delete bucket", () => deleteBucket(b)),
+      ],
     ),
-    !may("keys")
-      ? needs("keys", "Browsing objects")
+    !hasScope("keys")
+      ? scopeNotice("keys", "Browsing objects")
       : signer
-        ? await objects(b.name, signer, params)
-        : h("p.empty", "To browse the objects, allow a key below."),
+        ? await objectBrowser(b.name, signer, params)
+        : h("p.empty", "To browse objects, grant access to a key below."),
     section(
-      "Who may do what",
+      "Permissions",
       command`granary bucket info ${b.name}`,
       table(
         ["Key", "Permissions", ""],
         b.grants.map(g => [
-          link(path`#key?id=${g.key}`, nameOf(keyOf(g))),
-          granted(g).join(", "),
-          may("keys") &&
+          link(path`#key?id=${g.key}`, displayName(keyOf(g))),
+          grantedPermissions(g).join(", "),
+          hasScope("keys") &&
             h(
               "div.row",
-              button("Withdraw", () => change(b, "deny", [keyOf(g)], granted(g)), "link"),
+              button("Revoke", () => changeGrant(b, "deny", [keyOf(g)], grantedPermissions(g)), "link"),
             ),
         ]),
-        "No key has a permission.",
+        "No key has access to this bucket.",
       ),
-      may("keys") &&
+      hasScope("keys") &&
         h(
           "div",
-          button("Allow a key", () => change(b, "allow", keys, ["read"])),
+          button("Grant access", () => changeGrant(b, "allow", keys, ["read"])),
         ),
     ),
     b.policy &&
@@ -77,50 +80,50 @@ export default async function (params) {
   ];
 }
 
-const meanings = {
+const permissionLabels = {
   read: "Read: get and list objects",
   write: "Write: put and delete objects",
-  owner: "Owner: delete the bucket, and change who may use it",
+  owner: "Owner: delete the bucket and change its permissions",
 };
 
-function change(b, how, keys, chosen) {
-  const verb = how === "allow" ? "Allow" : "Withdraw",
-    flags = v => granted(v).map(p => "--" + p);
-  ask(
+function changeGrant(b, action, keys, preselected) {
+  const verb = action === "allow" ? "Grant" : "Revoke",
+    flags = v => grantedPermissions(v).map(p => "--" + p);
+  formDialog(
     `${verb} access to ${b.name}`,
     [
-      choice("Key", "key", keyOptions(keys)),
-      permissions.map(p => check(meanings[p], p, { checked: chosen.includes(p) })),
+      dropdown("Key", "key", keyOptions(keys)),
+      permissions.map(p => checkbox(permissionLabels[p], p, { checked: preselected.includes(p) })),
     ],
     {
-      verb,
-      same: v =>
-        how === "allow"
+      submitLabel: verb,
+      cliCommand: v =>
+        action === "allow"
           ? command`granary bucket allow ${b.name} --key ${v.key} ${flags(v)}`
           : command`granary bucket deny ${b.name} --key ${v.key} ${flags(v)}`,
       run: v =>
-        call("POST", path`buckets/${b.name}/${how}`, {
+        callAPI("POST", path`buckets/${b.name}/${action}`, {
           key: v.key,
-          ...Object.fromEntries(granted(v).map(p => [p, true])),
+          ...Object.fromEntries(grantedPermissions(v).map(p => [p, true])),
         }),
     },
   );
 }
 
 const setQuota = b =>
-  ask("Quota of " + b.name, field("Size, such as 500G; 0 is no limit", "size"), {
-    verb: "Set",
-    same: v => command`granary bucket quota ${b.name} --size ${v.size || "SIZE"}`,
-    run: v => call("PUT", path`buckets/${b.name}/quota`, { quota_bytes: parseSize(v.size) }),
+  formDialog("Quota for " + b.name, field("Size, such as 500G; 0 removes the limit", "size"), {
+    submitLabel: "Set",
+    cliCommand: v => command`granary bucket quota ${b.name} --size ${v.size || "SIZE"}`,
+    run: v => callAPI("PUT", path`buckets/${b.name}/quota`, { quota_bytes: parseSize(v.size) }),
   });
 
-const remove = b =>
-  ask(`Delete the bucket ${b.name}?`, h("p", "It must be empty. Its settings go with it."), {
-    verb: "Delete",
+const deleteBucket = b =>
+  formDialog(`Delete bucket ${b.name}?`, h("p", "The bucket must be empty. Its settings are deleted too."), {
+    submitLabel: "Delete",
     kind: "danger",
-    same: () => command`granary bucket delete ${b.name}`,
+    cliCommand: () => command`granary bucket delete ${b.name}`,
     async run() {
-      await call("DELETE", path`buckets/${b.name}`);
+      await callAPI("DELETE", path`buckets/${b.name}`);
       location.hash = "#buckets";
     },
   });

@@ -1,41 +1,45 @@
-// The list of buckets, a page at a time.
+// The paginated bucket list.
 
-import { call, get, may, path } from "./api.js";
+import { callAPI, get, hasScope, path } from "./api.js";
 import {
-  ask,
+  badge,
   button,
-  choice,
   command,
+  displayName,
+  dropdown,
   field,
+  formDialog,
+  formatNumber,
+  formatSize,
+  formatTime,
   h,
   link,
-  nameOf,
-  number,
+  pageHeader,
   pager,
-  search,
-  size,
-  state,
+  searchForm,
   table,
-  time,
-  title,
 } from "./ui.js";
 
 export default async function ({ text, from }) {
   const page = await get(path`bucket-search?text=${text}&from=${from}`);
   return [
-    title("Buckets", command`granary bucket list`, may("keys") && button("New bucket", create, "primary")),
+    pageHeader(
+      "Buckets",
+      command`granary bucket list`,
+      hasScope("keys") && button("New bucket", createBucket, "primary"),
+    ),
     h(
       "section",
-      search("Part of a name", text, text => path`#buckets?text=${text.trim().toLowerCase()}`),
+      searchForm("Filter by name", text, text => path`#buckets?text=${text.trim().toLowerCase()}`),
       table(
         ["Name", "Objects", "Size", "Created"],
         page.buckets.map(b => [
           bucketLink(b),
-          b.usage ? number(b.usage.objects) : "not known",
-          sizeOf(b),
-          time(b.created),
+          b.usage ? formatNumber(b.usage.objects) : "unknown",
+          formatBucketSize(b),
+          formatTime(b.created),
         ]),
-        text ? "No bucket has such a name." : "There are no buckets yet.",
+        text ? "No matching buckets." : "No buckets yet.",
       ),
       pager(path`#buckets?text=${text}`, from, page.next),
     ),
@@ -43,32 +47,35 @@ export default async function ({ text, from }) {
 }
 
 export const bucketLink = b =>
-  h("span", link(path`#bucket?name=${b.name}`, b.name), " ", b.public && state("warn", "public"));
-export const sizeOf = b =>
-  (b.usage ? size(b.quota_bytes ? b.usage.charged_bytes : b.usage.bytes) : "not known") +
-  (b.quota_bytes ? " of " + size(b.quota_bytes) : "");
+  h("span", link(path`#bucket?name=${b.name}`, b.name), " ", b.public && badge("warn", "public"));
+export const formatBucketSize = b =>
+  (b.usage ? formatSize(b.quota_bytes ? b.usage.charged_bytes : b.usage.bytes) : "unknown") +
+  (b.quota_bytes ? " of " + formatSize(b.quota_bytes) : "");
 export const permissions = ["read", "write", "owner"];
-export const granted = grant => permissions.filter(p => grant?.[p]);
-export const keyOptions = keys => keys.map(k => [k.id, `${nameOf(k)} (${k.id})`]);
+export const grantedPermissions = grant => permissions.filter(p => grant?.[p]);
+export const keyOptions = keys => keys.map(k => [k.id, `${displayName(k)} (${k.id})`]);
 
-async function create() {
-  let made; // a second try must not make a second key
-  ask(
+async function createBucket() {
+  let newKey; // reused on retry, so that a failed attempt does not create a second key
+  formDialog(
     "New bucket",
     [
       field("Name", "name", { pattern: "[a-z0-9][a-z0-9.\\-]{1,61}[a-z0-9]" }),
-      h("small", "3 to 63 small letters, digits, dots and dashes."),
-      choice("Owner", "owner", [["", "A new key of the same name"], ...keyOptions(await get("keys"))]),
+      h("small", "3 to 63 lowercase letters, digits, dots and hyphens."),
+      dropdown("Owner", "owner", [
+        ["", "New access key with the same name"],
+        ...keyOptions(await get("keys")),
+      ]),
     ],
     {
-      verb: "Create",
-      same: ({ name, owner }) => [
+      submitLabel: "Create",
+      cliCommand: ({ name, owner }) => [
         !owner && command`granary key create ${name || "NAME"}`,
         command`granary bucket create ${name || "NAME"} --owner ${owner || name || "NAME"}`,
       ],
       async run({ name, owner }) {
-        owner ||= (made ??= await call("POST", "keys", { name })).id;
-        await call("POST", "buckets", { name, owner });
+        owner ||= (newKey ??= await callAPI("POST", "keys", { name })).id;
+        await callAPI("POST", "buckets", { name, owner });
         location.hash = path`#bucket?name=${name}`;
       },
     },

@@ -1,67 +1,85 @@
-// One access key, and what it may do.
+// The access key page: permissions, secret, rotation and revocation.
 
-import { call, get, may, path } from "./api.js";
-import { bucketLink, granted, sizeOf } from "./buckets.js";
+import { callAPI, get, hasScope, path } from "./api.js";
+import { bucketLink, formatBucketSize, grantedPermissions } from "./buckets.js";
 import { showSecret } from "./keys.js";
-import { ask, button, choice, command, h, nameOf, pager, section, table, time, title } from "./ui.js";
+import {
+  button,
+  command,
+  displayName,
+  dropdown,
+  formDialog,
+  formatTime,
+  h,
+  pageHeader,
+  pager,
+  section,
+  table,
+} from "./ui.js";
 
 export default async function ({ id, from }) {
   const [keys, page] = await Promise.all([get("keys"), get(path`bucket-search?key=${id}&from=${from}`)]);
   const key = keys.find(k => k.id === id);
-  if (!key) throw new Error("There is no such key.");
+  if (!key) throw new Error("Access key not found.");
   return [
-    title(
-      nameOf(key),
-      h("small", `${id} · created ${time(key.created)}`),
-      may("keys") && [
+    pageHeader(
+      displayName(key),
+      h("small", `${id} · created ${formatTime(key.created)}`),
+      hasScope("keys") && [
         button("Show secret", () => get(path`keys/${id}/secret`).then(showSecret)),
-        button("Rotate", () => rotate(key)),
-        button("Revoke", () => revoke(key)),
+        button("Rotate", () => rotateKey(key)),
+        button("Revoke", () => revokeKey(key)),
       ],
     ),
     section(
-      "What it may do",
+      "Bucket permissions",
       command`granary key info ${id}`,
       table(
         ["Bucket", "Permissions", "Size"],
         page.buckets.map(b => [
           bucketLink(b),
-          [...granted(b.grants.find(g => g.key === id)), ...(b.policy ? ["see the policy"] : [])].join(", "),
-          sizeOf(b),
+          [
+            ...grantedPermissions(b.grants.find(g => g.key === id)),
+            ...(b.policy ? ["see the bucket policy"] : []),
+          ].join(", "),
+          formatBucketSize(b),
         ]),
-        "This key has no permission yet. The page of a bucket gives them.",
+        "This key has no permissions yet. Grant them on a bucket's page.",
       ),
       pager(path`#key?id=${id}`, from, page.next),
     ),
   ];
 }
 
-const rotate = key =>
-  ask(
-    "New secret for " + nameOf(key),
-    choice("The present secret ends", "hours", [
+const rotateKey = key =>
+  formDialog(
+    "Rotate the secret of " + displayName(key),
+    dropdown("The old secret expires", "hours", [
       [24, "in a day"],
       [168, "in a week"],
-      [0, "now"],
+      [0, "immediately"],
     ]),
     {
-      verb: "Rotate",
-      same: v => command`granary key rotate ${key.id} --overlap ${v.hours}h`,
+      submitLabel: "Rotate",
+      cliCommand: v => command`granary key rotate ${key.id} --overlap ${v.hours}h`,
       run: v =>
-        call("POST", path`keys/${key.id}/rotate`, { overlap_seconds: v.hours * 3600 }).then(showSecret),
+        callAPI("POST", path`keys/${key.id}/rotate`, { overlap_seconds: v.hours * 3600 }).then(showSecret),
     },
   );
 
-const revoke = key =>
-  ask(
-    `Revoke the key ${nameOf(key)}?`,
-    h("p", "Its clients and links stop working, and its permissions go. Its buckets stay."),
+const revokeKey = key =>
+  formDialog(
+    `Revoke key ${displayName(key)}?`,
+    h(
+      "p",
+      "Its permissions are removed, and its clients and presigned URLs stop working. Its buckets are kept.",
+    ),
     {
-      verb: "Revoke",
+      submitLabel: "Revoke",
       kind: "danger",
-      same: () => command`granary key delete ${key.id}`,
+      cliCommand: () => command`granary key delete ${key.id}`,
       async run() {
-        await call("DELETE", path`keys/${key.id}`);
+        await callAPI("DELETE", path`keys/${key.id}`);
         location.hash = "#keys";
       },
     },

@@ -1,78 +1,78 @@
-// The layout planner: the live layout, or a picture of what a change would do.
+// The layout planner: shows the live layout, and previews staged or simulated changes.
 
-import { call, get, may, path } from "./api.js";
-import { migration } from "./overview.js";
+import { callAPI, get, hasScope, path } from "./api.js";
+import { migrationCard } from "./overview.js";
 import {
-  ask,
+  badge,
   bar,
   button,
-  byZone,
-  capital,
-  check,
-  choice,
+  capitalize,
+  checkbox,
   command,
-  count,
-  duration,
+  copyDialog,
+  displayName,
+  dropdown,
   field,
+  formDialog,
+  formatDuration,
+  formatSize,
+  formatTime,
+  groupByZone,
   h,
   link,
-  nameOf,
-  needs,
+  pageHeader,
   parseSize,
-  reveal,
+  pluralize,
+  scopeNotice,
   section,
-  size,
-  state,
-  time,
-  title,
 } from "./ui.js";
 
 export default async function (params) {
   const [layout, s] = await Promise.all([get("layout"), get("status?brief")]);
-  const members = byZone(s.nodes.filter(n => !n.removed)).flatMap(([, list]) => list);
-  const head = title(
+  const members = groupByZone(s.nodes.filter(n => !n.removed)).flatMap(([, list]) => list);
+  const head = pageHeader(
     "Layout",
     h(
       "small",
-      `Version ${layout.version} · ${count(layout.replicas, "replica")} of ` +
-        `${layout.partitions} partitions · holds ${size(layout.usable_bytes)}`,
+      `Version ${layout.version} · ${pluralize(layout.replicas, "replica")} of ` +
+        `${layout.partitions} partitions · ${formatSize(layout.usable_bytes)} usable`,
     ),
-    button("What if…", () => imagine(members, params)),
-    may("admin") && [
-      button("Invite a node", invite),
-      button("Change a node", () => stage(members), "primary"),
+    button("Simulate…", () => openSimulationDialog(members, params)),
+    hasScope("admin") && [
+      button("Invite a node", inviteNode),
+      button("Change a role", () => stageRoleChange(members), "primary"),
     ],
   );
-  if ("if" in params) return [head, await simulation(params)];
-  if ("plan" in params) return [head, await plan()];
+  if ("if" in params) return [head, await simulationSection(params)];
+  if ("plan" in params) return [head, await planSection()];
   const staged = layout.staged.length + Boolean(layout.staged_params);
   return [
     head,
-    migration(s.cluster.layout_change),
-    layout.missing && h("p.card", capital(layout.missing)),
+    migrationCard(s.cluster.layout_change),
+    layout.missing && h("p.card", capitalize(layout.missing)),
     staged &&
       h(
         "div.card",
-        h("div.spread", h("h2", count(staged, "staged change")), link("#layout?plan", "Show the plan")),
+        h("div.spread", h("h2", pluralize(staged, "staged change")), link("#layout?plan", "Show the plan")),
       ),
     section(
-      "Partitions on each node",
+      "Partitions per node",
       command`granary layout show`,
-      picture(
+      partitionChart(
         layout.roles.map(r => ({ ...r, id: r.node, partitions_after: r.partitions, gained: 0, lost: 0 })),
       ),
     ),
-    !may("admin") && needs("admin", "Changing the layout"),
+    !hasScope("admin") && scopeNotice("admin", "Changing the layout"),
   ];
 }
 
-// picture draws the partitions that each node keeps, gains and loses, all to one scale.
-function picture(list) {
-  const most = Math.max(1, ...list.map(n => n.partitions_after + n.lost));
-  const role = n => (n.removed ? "leaves" : n.capacity_bytes ? size(n.capacity_bytes) : "gateway");
+// partitionChart draws a bar per node with the partitions that it keeps, gains and loses, on a common scale.
+function partitionChart(list) {
+  const maxPartitions = Math.max(1, ...list.map(n => n.partitions_after + n.lost));
+  const role = n => (n.removed ? "removed" : n.capacity_bytes ? formatSize(n.capacity_bytes) : "gateway");
   return h(
     "div.cards",
-    byZone(list).map(([zone, members]) =>
+    groupByZone(list).map(([zone, members]) =>
       h(
         "div.card",
         h("h3", zone),
@@ -81,13 +81,13 @@ function picture(list) {
             "div",
             h(
               "div.spread",
-              `${nameOf(n)} · ${role(n)}`,
+              `${displayName(n)} · ${role(n)}`,
               h("small", n.gained + n.lost && `${n.partitions_before} → `, String(n.partitions_after)),
             ),
             bar(
-              ["kept", (n.partitions_after - n.gained) / most],
-              ["good", n.gained / most],
-              ["leaves", n.lost / most],
+              ["kept", (n.partitions_after - n.gained) / maxPartitions],
+              ["good", n.gained / maxPartitions],
+              ["leaves", n.lost / maxPartitions],
             ),
           ),
         ),
@@ -96,15 +96,15 @@ function picture(list) {
   );
 }
 
-function preview(r) {
+function planPreview(r) {
   const notice = tone => n =>
     h(
       "p.card",
-      state(tone, tone === "bad" ? "Not possible" : "Warning"),
-      capital(n.text) + (n.remedy ? "; " + n.remedy : "") + ".",
+      badge(tone, tone === "bad" ? "Cannot apply" : "Warning"),
+      capitalize(n.text) + (n.remedy ? "; " + n.remedy : "") + ".",
     );
   if (r.refusals.length) return r.refusals.map(notice("bad"));
-  const fact = (name, figure, ...notes) =>
+  const metricCard = (name, figure, ...notes) =>
     h(
       "div.card",
       h("h3", name),
@@ -116,37 +116,41 @@ function preview(r) {
   return [
     h(
       "div.cards",
-      fact(
+      metricCard(
         "Survives the loss of",
-        capital(loss),
-        capital(more.join("; ")),
-        r.survives_before && "Now: " + r.survives_before,
+        capitalize(loss),
+        capitalize(more.join("; ")),
+        r.survives_before && "Currently: " + r.survives_before,
       ),
-      fact("Holds", size(r.usable.after_bytes), "Now: " + size(r.usable.before_bytes)),
-      fact(
-        "Moves",
-        count(moves.replicas, "replica"),
-        size(moves.bytes) +
-          (moves.measured ? "" : " if it is full") +
-          (moves.seconds ? ", in " + duration(moves.seconds) : ""),
+      metricCard(
+        "Usable capacity",
+        formatSize(r.usable.after_bytes),
+        "Currently: " + formatSize(r.usable.before_bytes),
+      ),
+      metricCard(
+        "Data movement",
+        pluralize(moves.replicas, "replica"),
+        formatSize(moves.bytes) +
+          (moves.measured ? "" : " if the cluster is full") +
+          (moves.seconds ? ", in " + formatDuration(moves.seconds) : ""),
       ),
     ),
     r.warnings.map(notice("warn")),
     h("p", `Capacity: ${r.limit.text}.`),
     h(
       "small.row.legend",
-      "Partitions that",
+      "Partitions:",
       [
-        ["kept", "stay"],
-        ["good", "come"],
-        ["leaves", "go"],
+        ["kept", "kept"],
+        ["good", "gained"],
+        ["leaves", "released"],
       ].map(([tone, text]) => [bar([tone, 1]), text]),
     ),
-    picture(r.nodes),
+    partitionChart(r.nodes),
   ];
 }
 
-// What if
+// Simulation
 
 const simulateCommand = v =>
   command`granary layout simulate ${[
@@ -154,35 +158,35 @@ const simulateCommand = v =>
     v.remove && ["--remove", v.remove.slice(0, 8)],
     v.replicas && ["--replicas", v.replicas],
   ]}`;
-const options = members => members.map(n => [n.id, `${nameOf(n)} (${n.zone ?? "no role"})`]);
+const nodeOptions = members => members.map(n => [n.id, `${displayName(n)} (${n.zone ?? "no role"})`]);
 
-const imagine = (members, now) =>
-  ask(
-    "What if…",
+const openSimulationDialog = (members, current) =>
+  formDialog(
+    "Simulate a layout change",
     [
-      field("A new node were in the site", "zone", { required: false, value: now.zone }),
-      field("With the capacity", "size", { value: now.size ?? "1T" }),
-      choice("This node left", "remove", [["", "None"], ...options(members)], now.remove),
-      field("The number of replicas were", "replicas", {
+      field("Add a node in zone", "zone", { required: false, value: current.zone }),
+      field("Capacity of the new node", "size", { value: current.size ?? "1T" }),
+      dropdown("Remove a node", "remove", [["", "None"], ...nodeOptions(members)], current.remove),
+      field("Number of replicas", "replicas", {
         required: false,
         type: "number",
         min: 1,
-        value: now.replicas,
+        value: current.replicas,
       }),
     ],
     {
-      verb: "Show",
-      same: simulateCommand,
+      submitLabel: "Simulate",
+      cliCommand: simulateCommand,
       run: v => (location.hash = "#layout?if&" + new URLSearchParams(v)),
     },
   );
 
-async function simulation(v) {
+async function simulationSection(v) {
   let content;
   try {
-    content = preview(
+    content = planPreview(
       (
-        await call("POST", "layout/simulate", {
+        await callAPI("POST", "layout/simulate", {
           add: v.zone ? [{ name: "new", zone: v.zone, capacity_bytes: parseSize(v.size) }] : [],
           remove: v.remove ? [v.remove] : [],
           replicas: Number(v.replicas) || undefined,
@@ -190,40 +194,40 @@ async function simulation(v) {
       ).report,
     );
   } catch (error) {
-    content = h("p.empty", capital(error.message));
+    content = h("p.empty", capitalize(error.message));
   }
-  return section("What would be", simulateCommand(v), content, link("#layout", "Back to the live layout"));
+  return section("Simulated layout", simulateCommand(v), content, link("#layout", "Back to the live layout"));
 }
 
-// Changes
+// Layout changes
 
-const invite = () =>
-  ask("Invite a node", h("p", "A token lets one machine join the cluster."), {
-    verb: "Make token",
-    same: () => command`granary node invite`,
+const inviteNode = () =>
+  formDialog("Invite a node", h("p", "A join token lets one machine join the cluster."), {
+    submitLabel: "Create token",
+    cliCommand: () => command`granary node invite`,
     async run() {
-      const { token, expires } = await call("POST", "nodes");
-      reveal(
+      const { token, expires } = await callAPI("POST", "nodes");
+      copyDialog(
         "Run this on the new machine",
-        `It works once, until ${time(expires)}.`,
+        `The token can be used once, until ${formatTime(expires)}.`,
         `granary join ${token} --zone ZONE`,
       );
     },
   });
 
-const stage = members =>
-  ask(
-    "Change a node",
+const stageRoleChange = members =>
+  formDialog(
+    "Change a role",
     [
-      choice("Node", "node", options(members)),
-      field("Site", "zone", { required: false, placeholder: "unchanged" }),
+      dropdown("Node", "node", nodeOptions(members)),
+      field("Zone", "zone", { required: false, placeholder: "unchanged" }),
       field("Capacity, such as 1.5T", "size", { required: false, placeholder: "unchanged" }),
-      check("Take it out of the layout instead", "remove"),
+      checkbox("Remove the node from the layout instead", "remove"),
       h("small", "No data moves until you apply the plan."),
     ],
     {
-      verb: "Stage",
-      same: v =>
+      submitLabel: "Stage",
+      cliCommand: v =>
         v.remove
           ? command`granary layout remove ${v.node.slice(0, 8)}`
           : command`granary layout assign ${v.node.slice(0, 8)} ${[
@@ -231,49 +235,50 @@ const stage = members =>
               v.size && ["--capacity", v.size],
             ]}`,
       async run({ node, zone, size, remove }) {
-        if (remove) await call("POST", "layout/remove", { node });
-        else await call("POST", "layout/assign", { node, zone, capacity_bytes: parseSize(size || "0") });
+        if (remove) await callAPI("POST", "layout/remove", { node });
+        else await callAPI("POST", "layout/assign", { node, zone, capacity_bytes: parseSize(size || "0") });
         location.hash = "#layout?plan";
       },
     },
   );
 
-async function plan() {
+async function planSection() {
   const r = await get("layout/plan");
   if (r.unchanged) return h("p.empty", "No changes are staged.");
   return section(
-    "Plan of version " + r.version,
+    "Plan for version " + r.version,
     command`granary layout plan`,
-    preview(r),
-    !may("admin")
-      ? needs("admin", "Applying it")
+    planPreview(r),
+    !hasScope("admin")
+      ? scopeNotice("admin", "Applying the plan")
       : h(
           "div.row.end",
-          button("Discard", discard),
-          !r.refusals.length && button("Apply…", () => apply(r), "primary"),
+          button("Discard", discardChanges),
+          !r.refusals.length && button("Apply…", () => applyPlan(r), "primary"),
         ),
   );
 }
 
-const finish = (how, body) => call("POST", path`layout/${how}`, body).then(() => (location.hash = "#layout"));
+const submitLayoutAction = (action, body) =>
+  callAPI("POST", path`layout/${action}`, body).then(() => (location.hash = "#layout"));
 
-const discard = () =>
-  ask("Discard the staged changes?", h("p", "The live layout stays as it is."), {
-    verb: "Discard",
-    same: () => command`granary layout revert`,
-    run: () => finish("revert"),
+const discardChanges = () =>
+  formDialog("Discard the staged changes?", h("p", "The live layout is not affected."), {
+    submitLabel: "Discard",
+    cliCommand: () => command`granary layout revert`,
+    run: () => submitLayoutAction("revert"),
   });
 
-const apply = r =>
-  ask(
+const applyPlan = r =>
+  formDialog(
     `Apply version ${r.version}?`,
     [
-      h("p", "Data moves while clients go on."),
-      r.warnings.filter(w => w.confirm).map(w => check("I accept: " + w.text, w.code, { required: true })),
+      h("p", "The cluster keeps serving requests during the layout migration."),
+      r.warnings.filter(w => w.confirm).map(w => checkbox("I accept: " + w.text, w.code, { required: true })),
     ],
     {
-      verb: "Apply",
-      same: v => command`granary layout apply ${Object.keys(v).map(code => ["--confirm", code])}`,
-      run: v => finish("apply", { version: r.version, confirm: Object.keys(v) }),
+      submitLabel: "Apply",
+      cliCommand: v => command`granary layout apply ${Object.keys(v).map(code => ["--confirm", code])}`,
+      run: v => submitLayoutAction("apply", { version: r.version, confirm: Object.keys(v) }),
     },
   );

@@ -1,52 +1,55 @@
-// The first page: four answers, warnings, and the map of sites and nodes.
+// The overview page: four health summaries, warnings, and the state of each zone and node.
 
-import { call, get, may, path } from "./api.js";
+import { callAPI, get, hasScope, path } from "./api.js";
 import {
-  ask,
+  badge,
   bar,
   button,
-  byZone,
-  capital,
-  check,
+  capitalize,
+  checkbox,
   command,
-  count,
   dialog,
+  displayName,
+  formDialog,
+  formatSize,
+  groupByZone,
   h,
   link,
-  nameOf,
+  pageHeader,
+  pluralize,
   section,
-  size,
-  state,
-  title,
 } from "./ui.js";
 
 export const live = true;
 
 export default async function () {
   const s = await get("status?brief");
-  const head = title("Overview", h("small", `As node ${nameOf(s.node)} sees it · granary ${s.version}`));
-  const missing = !s.ready && h("p.card", state("bad", "S3 is not served"), capital(s.missing) + ".");
+  const head = pageHeader(
+    "Overview",
+    h("small", `As seen from node ${displayName(s.node)} · granary ${s.version}`),
+  );
+  const missing = !s.ready && h("p.card", badge("bad", "S3 is not ready"), capitalize(s.missing) + ".");
   if (!s.survival) return [head, missing];
   return [
     head,
     missing,
     h(
       "div.answers",
-      answer(
-        "What may fail now?",
-        s.cluster.layout_version ? survival(s.survival) : noLayout,
+      summaryCard(
+        "Fault tolerance",
+        s.cluster.layout_version ? faultToleranceSummary(s.survival) : noLayout,
         command`granary status`,
       ),
-      answer("May this node stop?", mayStop(s.stop), command`granary node stop-check --dry-run`),
-      answer(
-        "Is everything intact?",
-        integrity(s),
+      summaryCard("Stopping this node", stopCheckSummary(s.stop), command`granary node stop-check --dry-run`),
+      summaryCard(
+        "Data integrity",
+        integritySummary(s),
         command`granary verify`,
-        s.integrity && may("admin") && button("Verify now", verify, "link"),
+        s.integrity && hasScope("admin") && button("Verify now", startVerification, "link"),
       ),
-      answer("How full is it?", fullness(s.space), command`granary usage`, link("#usage", "Details")),
+      summaryCard("Free space", spaceSummary(s.space), command`granary usage`, link("#usage", "Details")),
     ),
-    migration(s.cluster.layout_change),
+    migrationCard(s.cluster.layout_change),
     s.warnings.length &&
       section(
         "Warnings",
@@ -55,180 +58,193 @@ export default async function () {
           "div.card",
           h(
             "ul",
-            s.warnings.map(w => h("li", capital(w))),
+            s.warnings.map(w => h("li", capitalize(w))),
           ),
         ),
       ),
     section(
-      "Sites and nodes",
+      "Zones and nodes",
       command`granary node list`,
       h(
         "div.cards",
-        byZone(s.nodes.filter(n => !n.removed)).map(([zone, list]) => site(s, zone, list)),
+        groupByZone(s.nodes.filter(n => !n.removed)).map(([zone, list]) => zoneCard(s, zone, list)),
       ),
-      h("small", "Each mark is about one loss alone: one site, or one node."),
+      h("small", "Each status assumes a single failure: one zone or one node."),
     ),
   ];
 }
 
-const answer = (question, [tone, short, ...details], ...footer) =>
-  h("section.card", h("h2", question), state(tone, short), details.map(sentence), h("footer.spread", footer));
-const sentence = text => (text && typeof text === "string" ? h("p", capital(text) + ".") : text);
-const noLayout = ["plain", "Nothing is stored yet", "the cluster has no layout"];
+const summaryCard = (heading, [tone, headline, ...details], ...footer) =>
+  h(
+    "section.card",
+    h("h2", heading),
+    badge(tone, headline),
+    details.map(asParagraph),
+    h("footer.spread", footer),
+  );
+const asParagraph = text => (text && typeof text === "string" ? h("p", capitalize(text) + ".") : text);
+const noLayout = ["plain", "No data yet", "the cluster has no layout"];
 
-function survival({ loss, text, stopped, buckets }) {
-  if (!loss) return ["plain", "Not known yet", text];
-  const others = buckets?.length > 10 ? ` and ${count(buckets.length - 10, "other")}` : "";
+function faultToleranceSummary({ loss, text, stopped, buckets }) {
+  if (!loss) return ["plain", "Unknown", text];
+  const others = buckets?.length > 10 ? ` and ${pluralize(buckets.length - 10, "other")}` : "";
+  const degraded = { nothing: "At risk", "any node": "Node failures only" }[loss];
   return [
-    stopped ? "bad" : loss === "any site" ? "good" : "warn",
-    stopped ? "Requests have stopped" : loss === "nothing" ? "Some nodes must not fail" : capital(loss),
+    ...(stopped ? ["bad", "Requests are failing"] : degraded ? ["warn", degraded] : ["good", "Healthy"]),
     text.startsWith("nothing; ")
       ? text.slice("nothing; ".length)
       : "the cluster survives the loss of " + text,
-    buckets && "stopped in " + buckets.slice(0, 10).join(", ") + others,
+    buckets && "affected buckets: " + buckets.slice(0, 10).join(", ") + others,
   ];
 }
 
-function mayStop({ may_stop, nodes, stops, until }) {
-  if (may_stop) return ["good", "Yes", `all requests go on without ${nodes.join(", ")}, if no other stops`];
+function stopCheckSummary({ may_stop, nodes, stops, until }) {
+  if (may_stop)
+    return [
+      "good",
+      "Safe",
+      `no requests fail without ${nodes.join(", ")}, provided that no other node stops`,
+    ];
   return [
     "warn",
-    until ? "Not now" : "No",
+    until ? "Not safe now" : "Not safe",
     `${stops} would stop without ${nodes.join(", ")}`,
-    until ? "wait until " + until : "that is always so with this layout",
+    until ? "wait until " + until : "this layout never allows it",
   ];
 }
 
-function integrity({ integrity: i, survival }) {
+function integritySummary({ integrity: i, survival }) {
   if (!i) return noLayout;
-  if (!survival.loss) return ["plain", "Not known yet", "the node is still connecting"];
+  if (!survival.loss) return ["plain", "Unknown", "the node is still connecting"];
   const found = verdict => [i.last, i.last_complete].some(report => report?.verdict === verdict);
   const running = [i.spot, i.full].find(report => report && !report.ended);
-  const short = found("unreadable")
+  const headline = found("unreadable")
     ? ["bad", "Objects were unreadable"]
     : i.degraded_partitions
-      ? ["warn", "Copies are missing"]
+      ? ["warn", "Degraded"]
       : found("degraded")
-        ? ["warn", "Copies were missing"]
+        ? ["warn", "Degraded when last verified"]
         : i.last?.verdict !== "intact"
           ? ["plain", "Not verified yet"]
-          : ["good", i.last_complete ? "Yes" : "Yes, as far as verified"];
+          : ["good", i.last_complete ? "Intact" : "Sample intact"];
   return [
-    ...short,
+    ...headline,
     i.text,
     (i.last ? "verified " : "verified: ") + i.verified.replace(/^never.*/, "never"),
-    found("degraded") && !i.degraded_partitions && !running && "verify again to see whether that is over",
-    running && `a verification is running, and has read ${count(running.objects, "object")}`,
+    found("degraded") && !i.degraded_partitions && !running && "verify again to confirm the repair",
+    running && `a verification is running and has read ${pluralize(running.objects, "object")}`,
   ];
 }
 
-const verify = () =>
-  ask(
-    "Verify the copies",
+const startVerification = () =>
+  formDialog(
+    "Verify replicas",
     [
-      h("p", "A spot check reads and compares copies for less than a minute."),
-      check("Read everything instead, as a job", "full"),
+      h("p", "A spot check reads and compares replicas for up to a minute."),
+      checkbox("Verify all objects instead, in a background job", "full"),
     ],
     {
-      verb: "Verify",
-      same: v => command`granary verify ${v.full && "--full"}`,
-      run: v => call("POST", "verify", { full: Boolean(v.full) }),
+      submitLabel: "Verify",
+      cliCommand: v => command`granary verify ${v.full && "--full"}`,
+      run: v => callAPI("POST", "verify", { full: Boolean(v.full) }),
     },
   );
 
-export const toneOfUse = percent => (percent >= 100 ? "bad" : percent >= 85 ? "warn" : "good");
+export const usageTone = percent => (percent >= 100 ? "bad" : percent >= 85 ? "warn" : "good");
 
-function fullness(space) {
+function spaceSummary(space) {
   if (!space) return noLayout;
   const percent = Math.max(0, ...space.nodes.map(n => n.percent)),
-    tone = toneOfUse(percent);
+    tone = usageTone(percent);
   return [
     tone,
-    `Room for ${space.estimated ? "about " : ""}${size(space.room_bytes)}`,
+    `${space.estimated ? "About " : ""}${formatSize(space.room_bytes)} available`,
     bar([tone, percent / 100]),
     `the fullest node is at ${percent} %. Node ${space.limited_by} will be full first`,
-    space.days_left && `at the growth of the last week, a node is full in ${count(space.days_left, "day")}`,
+    space.days_left &&
+      `at last week's growth rate, a node will be full in ${pluralize(space.days_left, "day")}`,
   ];
 }
 
-export function migration(change) {
+export function migrationCard(change) {
   if (!change) return null;
-  const waits = [
-    [change.syncing, "copy their data"],
-    [change.carrying, "transfer their Paxos registers"],
-    [change.closing, "fence the former layout"],
+  const pending = [
+    [change.syncing, "sync data"],
+    [change.carrying, "transfer Paxos registers"],
+    [change.closing, "fence the previous layout"],
   ].find(([names]) => names.length);
   return h(
     "section.card",
-    h("h2", `The layout is changing from version ${change.from} to ${change.to}`),
+    h("h2", `Layout migration from version ${change.from} to ${change.to}`),
     bar(["grain", change.readable / change.parts]),
     h(
       "p",
       `New replicas serve ${change.readable} of ${change.parts} parts. `,
-      waits && `The change waits for ${waits[0].join(", ")} to ${waits[1]}.`,
+      pending && `Waiting for ${pending[0].join(", ")} to ${pending[1]}.`,
     ),
   );
 }
 
-// risk says what the loss of a site or a node would mean.
-function risk({ loss, stopped }, needed) {
-  if (needed) return ["warn", "must stay up"];
-  return loss && !stopped ? ["good", "may fail"] : ["plain", "up"];
+// healthBadge returns the tone and label of an online zone or node. needed means that losing it would make
+// more requests fail.
+function healthBadge({ loss, stopped }, needed) {
+  if (needed) return ["warn", "must stay online"];
+  return loss && !stopped ? ["good", "healthy"] : ["plain", "online"];
 }
 
-function site(s, zone, list) {
+function zoneCard(s, zone, list) {
   const down = list.every(n => !n.connected && !n.connecting);
   const { needed_zones = [], needed_nodes = [] } = s.survival;
   const needed = needed_zones.includes(zone) || list.some(n => needed_nodes.includes(n.id));
-  const verdict = down ? ["bad", "down"] : risk(s.survival, needed);
+  const verdict = down ? ["bad", "offline"] : healthBadge(s.survival, needed);
   return h(
     "div.card",
-    h("div.spread", h("h3", zone || "Without a role"), zone && state(...verdict)),
+    h("div.spread", h("h3", zone || "No role"), zone && badge(...verdict)),
     h(
       "div.nodes",
-      list.map(n => node(s, n)),
+      list.map(n => nodeButton(s, n)),
     ),
   );
 }
 
-function node(s, n) {
+function nodeButton(s, n) {
   const [tone, text] = n.lost
     ? ["bad", "lost"]
     : n.connecting
       ? ["plain", "connecting"]
       : !n.connected
-        ? ["bad", "down"]
-        : risk(s.survival, s.survival.needed_nodes?.includes(n.id));
+        ? ["bad", "offline"]
+        : healthBadge(s.survival, s.survival.needed_nodes?.includes(n.id));
   return button(
     [
-      nameOf(n),
-      state(tone, text),
-      n.disks && state("bad", "disk " + n.disks),
-      n.syncing && n.connected && state("plain", "syncing"),
+      displayName(n),
+      badge(tone, text),
+      n.disks && badge("bad", "disk " + n.disks),
+      n.syncing && n.connected && badge("plain", "syncing"),
       n.self && h("small", "this node"),
     ],
-    () => details(n),
+    () => showNodeDetails(n),
     tone,
   );
 }
 
-async function details(n) {
-  const [tone, short, ...reasons] = mayStop(await get(path`stop-check?node=${n.id}`));
-  dialog("Node " + nameOf(n), [
+async function showNodeDetails(n) {
+  const [tone, headline, ...reasons] = stopCheckSummary(await get(path`stop-check?node=${n.id}`));
+  dialog("Node " + displayName(n), [
     h(
       "p",
       [
         n.zone,
         n.address,
-        n.capacity_bytes ? size(n.capacity_bytes) : "gateway",
-        count(n.partitions, "partition"),
+        n.capacity_bytes ? formatSize(n.capacity_bytes) : "gateway",
+        pluralize(n.partitions, "partition"),
         n.version && "granary " + n.version,
       ]
         .filter(Boolean)
         .join(" · "),
     ),
-    h("div.row", h("h3", "May it stop?"), state(tone, short)),
-    reasons.map(sentence),
-    command`granary node stop-check --dry-run ${nameOf(n)}`,
+    h("div.row", h("h3", "Stopping this node"), badge(tone, headline)),
+    reasons.map(asParagraph),
+    command`granary node stop-check --dry-run ${displayName(n)}`,
   ]);
 }

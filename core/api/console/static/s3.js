@@ -1,9 +1,9 @@
-// Requests to the S3 endpoint, by URLs that the admin API signs. The token never goes there.
+// An S3 client that uses URLs presigned by the admin API, so the admin token never reaches the S3 endpoint.
 
 import { get, path } from "./api.js";
 
-// S3 is a bucket as one access key may use it.
-export class S3 {
+// BucketClient accesses one bucket with the permissions of one access key.
+export class BucketClient {
   constructor(bucket, key) {
     Object.assign(this, { bucket, key });
   }
@@ -15,7 +15,7 @@ export class S3 {
     );
   }
 
-  // send uses XMLHttpRequest, which tells the progress of an upload, and parses XML.
+  // send uses XMLHttpRequest instead of fetch, because it reports upload progress and parses XML.
   async send(op, object, { from, body, range, progress } = {}) {
     const { url } = await this.sign(op, object, { from }),
       request = new XMLHttpRequest();
@@ -28,25 +28,25 @@ export class S3 {
     });
     if (request.status === 0) {
       throw new Error(
-        `The browser cannot use S3 at ${new URL(url).origin}. Check admin.s3_url and its ` +
+        `The browser cannot reach S3 at ${new URL(url).origin}. Check admin.s3_url and its ` +
           `certificate, and that admin.console_url is ${location.origin}.`,
       );
     }
     if (request.status < 300) return request;
-    throw new Error(text(request.responseXML, "Message") ?? `S3 answers with the status ${request.status}.`);
+    throw new Error(elementText(request.responseXML, "Message") ?? `S3 returned status ${request.status}.`);
   }
 
   async list(prefix, from) {
     const xml = (await this.send("list", prefix, { from })).responseXML;
     const all = tag => [...xml.querySelectorAll(tag)];
     return {
-      folders: all("CommonPrefixes").map(e => decodeURIComponent(text(e, "Prefix"))),
+      folders: all("CommonPrefixes").map(e => decodeURIComponent(elementText(e, "Prefix"))),
       objects: all("Contents").map(e => ({
-        key: decodeURIComponent(text(e, "Key")),
-        size: Number(text(e, "Size")),
-        time: text(e, "LastModified"),
+        key: decodeURIComponent(elementText(e, "Key")),
+        size: Number(elementText(e, "Size")),
+        time: elementText(e, "LastModified"),
       })),
-      next: text(xml, "NextContinuationToken"),
+      next: elementText(xml, "NextContinuationToken"),
     };
   }
 
@@ -55,4 +55,4 @@ export class S3 {
   }
 }
 
-const text = (element, tag) => element?.querySelector(tag)?.textContent;
+const elementText = (element, tag) => element?.querySelector(tag)?.textContent;

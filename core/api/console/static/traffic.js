@@ -1,32 +1,43 @@
-// The node's requests of the last hour, and its latest refusals.
+// The traffic page: the node's requests in the last hour and its latest denied requests.
 
-import { get, may } from "./api.js";
-import { command, h, needs, number, section, size, state, table, time, title } from "./ui.js";
+import { get, hasScope } from "./api.js";
+import {
+  badge,
+  command,
+  formatNumber,
+  formatSize,
+  formatTime,
+  h,
+  pageHeader,
+  scopeNotice,
+  section,
+  table,
+} from "./ui.js";
 
 export const live = true;
 
-const plots = [
-  ["Requests", "requests", number, "grain"],
-  ["Refused", "refused", number, "warn"],
-  ["Failed", "failed", number, "bad"],
-  ["Received", "received_bytes", size, "grain"],
-  ["Sent", "sent_bytes", size, "grain"],
+const charts = [
+  ["Requests", "requests", formatNumber, "grain"],
+  ["Denied", "refused", formatNumber, "warn"],
+  ["Failed", "failed", formatNumber, "bad"],
+  ["Received", "received_bytes", formatSize, "grain"],
+  ["Sent", "sent_bytes", formatSize, "grain"],
 ];
 
 export default async function () {
-  const [minutes, refusals] = await Promise.all([
+  const [minutes, denied] = await Promise.all([
     get("traffic"),
-    may("keys") && get("refusals").catch(e => e),
+    hasScope("keys") && get("refusals").catch(e => e),
   ]);
   return [
-    title("Traffic of this node"),
+    pageHeader("Traffic on this node"),
     section(
       "S3 and K2V in the last hour",
       command`granary traffic`,
       h(
         "div.cards",
-        plots.map(([name, key, ...style]) =>
-          plot(
+        charts.map(([name, key, ...style]) =>
+          trafficChart(
             name,
             minutes.map(m => m[key]),
             ...style,
@@ -35,41 +46,41 @@ export default async function () {
       ),
     ),
     section(
-      "Latest refusals",
+      "Latest denied requests",
       command`granary denied-requests`,
-      !refusals
-        ? needs("keys", "This list")
-        : refusals instanceof Error
-          ? h("p.empty", refusals.message)
+      !denied
+        ? scopeNotice("keys", "Viewing denied requests")
+        : denied instanceof Error
+          ? h("p.empty", denied.message)
           : table(
-              ["Request", "Answer", "Client", "Time"],
-              refusals.map(row),
-              "Nothing was refused since the start.",
+              ["Request", "Response", "Client", "Time"],
+              denied.map(deniedRequestRow),
+              "No denied requests since the node started.",
             ),
     ),
   ];
 }
 
-function plot(name, values, format, tone) {
-  const most = Math.max(...values);
+function trafficChart(name, values, format, tone) {
+  const peak = Math.max(...values);
   return h(
     "div.card",
     h("div.spread", h("h3", name), h("span.figure", format(values.reduce((a, b) => a + b)))),
     h(
       "div.plot." + tone,
-      values.map(v => h("span", { style: { height: Math.ceil((100 * v) / (most || 1)) + "%" } })),
+      values.map(v => h("span", { style: { height: Math.ceil((100 * v) / (peak || 1)) + "%" } })),
     ),
-    h("div.spread", h("small", "−1 h"), h("small", `peak ${format(most)}/min`), h("small", "now")),
+    h("div.spread", h("small", "−1 h"), h("small", `peak ${format(peak)}/min`), h("small", "now")),
   );
 }
 
-const row = r => [
+const deniedRequestRow = r => [
   h("div", r.operation, r.bucket && h("small", `${r.bucket}/${r.object ?? ""}`)),
-  state(r.status >= 500 ? "bad" : "warn", `${r.status} ${r.error ?? ""}`),
+  badge(r.status >= 500 ? "bad" : "warn", `${r.status} ${r.error ?? ""}`),
   h(
     "div",
     r.from === "@" ? "command line" : r.from,
-    r.key && h("small", r.verified ? r.key : "claims " + r.key),
+    r.key && h("small", r.verified ? r.key : r.key + " (unverified)"),
   ),
-  time(r.time),
+  formatTime(r.time),
 ];

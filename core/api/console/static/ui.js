@@ -1,9 +1,10 @@
-// The parts that pages are made of. Text only ever becomes text nodes, never markup.
+// Shared UI components and formatters. Strings are always inserted as text nodes, never parsed as markup.
 
-// nodes flattens nested lists of children, and drops those that a condition has left out.
-export const nodes = list => list.flat(Infinity).filter(Boolean);
+// flattenChildren flattens nested arrays and drops falsy entries, so children can be written as `cond && x`.
+export const flattenChildren = list => list.flat(Infinity).filter(Boolean);
 
-// h makes an element: h("p.card", {title: "a"}, "text"). Attributes are optional, and onclick is a listener.
+// h creates a DOM element: h("p.card", {title: "a"}, "text"). The attribute object is optional. Attributes
+// that start with "on" are added as event listeners.
 export function h(selector, ...children) {
   const [tag, ...classes] = selector.split("."),
     element = document.createElement(tag);
@@ -13,42 +14,42 @@ export function h(selector, ...children) {
     else if (name === "style") Object.assign(element.style, value);
     else if (value !== false && value != null) element.setAttribute(name, value);
   }
-  element.append(...nodes(children));
+  element.append(...flattenChildren(children));
   return element;
 }
 
-export const fill = (element, ...children) => element.replaceChildren(...nodes(children));
+export const setChildren = (element, ...children) => element.replaceChildren(...flattenChildren(children));
 
-// Numbers and words
+// Formatting
 
-export const number = n => String(n).replace(/\B(?=(\d{3})+$)/g, ",");
-export const count = (n, what) => `${number(n)} ${what}${n === 1 ? "" : "s"}`;
-export const capital = text => text.charAt(0).toUpperCase() + text.slice(1);
-export const time = t => new Date(t).toISOString().slice(0, 16).replace("T", " ") + " UTC";
-export const nameOf = thing => thing.name || thing.id.slice(0, 8);
+export const formatNumber = n => String(n).replace(/\B(?=(\d{3})+$)/g, ",");
+export const pluralize = (n, noun) => `${formatNumber(n)} ${noun}${n === 1 ? "" : "s"}`;
+export const capitalize = text => text.charAt(0).toUpperCase() + text.slice(1);
+export const formatTime = t => new Date(t).toISOString().slice(0, 16).replace("T", " ") + " UTC";
+export const displayName = item => item.name || item.id.slice(0, 8);
 
-export function size(bytes) {
+export function formatSize(bytes) {
   const power = Math.min(5, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
   return power ? `${(bytes / 1000 ** power).toFixed(1)} ${" KMGTP"[power]}B` : `${Math.round(bytes)} B`;
 }
 
 export function parseSize(text) {
   const [, digits, unit, binary] = /^(\d+(?:\.\d+)?) ?(?:([KMGTP])(i)?)?B?$/.exec(text.trim()) ?? [];
-  if (!digits) throw new Error(`"${text}" is no size: write one like 500G or 1.5T.`);
+  if (!digits) throw new Error(`Invalid size "${text}": expected a value such as 500G or 1.5T.`);
   return Math.round(digits * (binary ? 1024 : 1000) ** " KMGTP".indexOf(unit ?? " "));
 }
 
-export function duration(seconds) {
+export function formatDuration(seconds) {
   const [unit, name] = [
     [86400, "day"],
     [3600, "hour"],
     [60, "minute"],
   ].find(([n]) => seconds >= 2 * n) ?? [1, "second"];
-  return count(Math.ceil(seconds / unit), name);
+  return pluralize(Math.ceil(seconds / unit), name);
 }
 
-// byZone returns pairs of a zone and its nodes, both ordered by name.
-export function byZone(list) {
+// groupByZone returns [zone, nodes] pairs, with zones and nodes in natural name order.
+export function groupByZone(list) {
   const zones = new Map(),
     order = n => `${n.zone} ${n.name}`.replace(/\d+/g, d => d.padStart(9, "0"));
   for (const [, n] of list.map(n => [order(n), n]).sort(([a], [b]) => (a < b ? -1 : 1))) {
@@ -57,40 +58,41 @@ export function byZone(list) {
   return [...zones];
 }
 
-// command is a tag for templates. It shows a command line, in which each value is quoted for the shell. A
-// list is several words.
+// command is a template tag that renders a shell command. Each interpolated value is shell-quoted, and an
+// array expands to several arguments.
 export function command(texts, ...values) {
   const quote = word => (/^[\w./:=+,@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
-  const words = values.map(value => nodes([value]).map(quote).join(" "));
+  const words = values.map(value => flattenChildren([value]).map(quote).join(" "));
   return h("code.command", String.raw(texts, ...words).trim());
 }
 
-// Parts of pages
+// Page components
 
-export const title = (text, below, ...actions) =>
+export const pageHeader = (text, below, ...actions) =>
   h("div.spread", h("div", h("h1", { tabindex: -1 }, text), below), h("div.row", actions));
 export const section = (heading, beside, ...content) =>
   h("section", h("div.spread", h("h2", heading), beside), content);
 export const link = (href, text) => h("a", { href }, text);
-export const state = (tone, text) => h("span.state." + tone, text);
+export const badge = (tone, text) => h("span.state." + tone, text);
 
-// bar draws parts, each a tone and a share of 1. Its numbers must also be in the text beside it.
+// bar draws a stacked bar from [tone, fraction] pairs. Screen readers cannot read it, so callers must also
+// show its numbers as text.
 export const bar = (...parts) =>
   h(
     "span.bar",
     parts.map(([tone, share]) => h("span." + tone, { style: { width: 100 * share + "%" } })),
   );
 
-// table shows rows, or the text empty. A column without a heading has the buttons.
-export function table(headings, rows, empty) {
-  if (!rows.length) return h("p.empty", empty);
+// table renders rows, or the placeholder text if there are none. An empty heading marks the action column.
+export function table(headings, rows, placeholder) {
+  if (!rows.length) return h("p.empty", placeholder);
   return h(
     "table",
     h(
       "thead",
       h(
         "tr",
-        headings.map(text => h("th", text || h("span.unseen", "Actions"))),
+        headings.map(text => h("th", text || h("span.visually-hidden", "Actions"))),
       ),
     ),
     h(
@@ -105,57 +107,58 @@ export function table(headings, rows, empty) {
   );
 }
 
-// pager links to the first and the next page of a list. here is the address of the first.
-export const pager = (here, from, next) =>
+// pager renders links to the first and next page of a list. from and next are the cursors of the current and
+// the next page.
+export const pager = (firstPageURL, from, next) =>
   (from || next) &&
   h(
     "p.row.end",
-    from && link(here, "First page"),
-    next && link(`${here}&from=${encodeURIComponent(next)}`, "Next page"),
+    from && link(firstPageURL, "First page"),
+    next && link(`${firstPageURL}&from=${encodeURIComponent(next)}`, "Next page"),
   );
 
-export const search = (label, value, address) =>
+export const searchForm = (label, value, toURL) =>
   h(
     "form.row",
     {
       role: "search",
       onsubmit(event) {
         event.preventDefault();
-        location.hash = address(event.target.elements.text.value);
+        location.hash = toURL(event.target.elements.text.value);
       },
     },
     h("input", { type: "search", name: "text", value, placeholder: label, "aria-label": label }),
-    h("button", "Find"),
+    h("button", "Search"),
   );
 
-export const needs = (scope, what) =>
-  h("div", h("small", `${what} needs the scope ${scope}.`), command`granary console --scope ${scope}`);
+export const scopeNotice = (scope, subject) =>
+  h("div", h("small", `${subject} requires scope ${scope}.`), command`granary console --scope ${scope}`);
 
-// Actions
+// Actions and dialogs
 
 export const refresh = () => dispatchEvent(new Event("refresh"));
-export const say = text => fill(document.getElementById("status"), text);
+export const showStatus = text => setChildren(document.getElementById("status"), text);
 
-export function complain(error) {
-  const place = [...document.querySelectorAll("#alert, dialog[open] [role=alert]")].at(-1);
-  fill(place, error && capital(error.message));
+export function showError(error) {
+  const target = [...document.querySelectorAll("#alert, dialog[open] [role=alert]")].at(-1);
+  setChildren(target, error && capitalize(error.message));
 }
 
-// attempt runs what a control does, once at a time, and shows its error.
-export async function attempt(control, action) {
+// runAction runs a control's action and displays any error. It ignores clicks while the action is running.
+export async function runAction(control, action) {
   if (control.ariaDisabled) return;
   control.ariaDisabled = true;
-  complain(null);
+  showError(null);
   try {
     await action();
   } catch (error) {
-    complain(error);
+    showError(error);
   }
   control.ariaDisabled = null;
 }
 
 export const button = (text, action, kind = "usual") =>
-  h("button." + kind, { type: "button", onclick: event => attempt(event.currentTarget, action) }, text);
+  h("button." + kind, { type: "button", onclick: event => runAction(event.currentTarget, action) }, text);
 
 export const field = (label, name, attributes) =>
   h(
@@ -163,20 +166,20 @@ export const field = (label, name, attributes) =>
     label,
     h("input", { name, required: true, autocomplete: "off", autocapitalize: "none", ...attributes }),
   );
-export const check = (label, name, attributes) =>
+export const checkbox = (label, name, attributes) =>
   h("label.check", h("input", { type: "checkbox", name, ...attributes }), label);
-export const choice = (label, name, options, chosen) =>
+export const dropdown = (label, name, options, selected) =>
   h(
     "label",
     label,
     h(
       "select",
       { name },
-      options.map(([value, text]) => h("option", { value, selected: value === chosen }, text)),
+      options.map(([value, text]) => h("option", { value, selected: value === selected }, text)),
     ),
   );
 
-// dialog shows something above the page, and returns its form.
+// dialog opens a modal dialog and returns its form element.
 export function dialog(heading, content, close = "Close", ...actions) {
   const form = h(
     "form.stack",
@@ -185,28 +188,28 @@ export function dialog(heading, content, close = "Close", ...actions) {
     h("p", { role: "alert" }),
     h(
       "div.row.end",
-      button(close, () => box.close()),
+      button(close, () => modal.close()),
       actions,
     ),
   );
-  const box = h("dialog", { "aria-label": heading, onclose: () => box.remove() }, form);
-  document.body.append(box);
-  box.showModal();
+  const modal = h("dialog", { "aria-label": heading, onclose: () => modal.remove() }, form);
+  document.body.append(modal);
+  modal.showModal();
   return form;
 }
 
-// ask shows a question or a form. run and same get the values of its fields: run acts, and same returns the
-// command that does the same.
-export function ask(heading, content, { verb, kind = "primary", same, run }) {
+// formDialog opens a form or a confirmation prompt. Both callbacks receive the field values: run performs the
+// action on submit, and cliCommand returns the equivalent command line to display.
+export function formDialog(heading, content, { submitLabel, kind = "primary", cliCommand, run }) {
   const line = h("div"),
-    submit = h("button." + kind, verb);
+    submit = h("button." + kind, submitLabel);
   const form = dialog(heading, [content, line], "Cancel", submit);
   const values = () => Object.fromEntries(new FormData(form));
-  form.oninput = () => fill(line, same(values()));
+  form.oninput = () => setChildren(line, cliCommand(values()));
   form.oninput();
   form.onsubmit = event => {
     event.preventDefault();
-    attempt(submit, async () => {
+    runAction(submit, async () => {
       await run(values());
       form.parentElement.close();
       refresh();
@@ -214,11 +217,11 @@ export function ask(heading, content, { verb, kind = "primary", same, run }) {
   };
 }
 
-// reveal shows a text to take away.
-export function reveal(heading, note, text) {
+// copyDialog shows text, such as a secret or a URL, with a button that copies it to the clipboard.
+export function copyDialog(heading, note, text) {
   const copy = button(
     "Copy",
-    () => navigator.clipboard.writeText(text).then(() => fill(copy, "Copied")),
+    () => navigator.clipboard.writeText(text).then(() => setChildren(copy, "Copied")),
     "primary",
   );
   dialog(heading, [h("p", note), h("pre", { tabindex: 0 }, text)], "Close", copy);

@@ -1,78 +1,78 @@
-// How full sites, nodes, buckets and keys are.
+// The usage page: space used by zone, node, bucket and access key.
 
 import { get, path } from "./api.js";
-import { toneOfUse } from "./overview.js";
+import { usageTone } from "./overview.js";
 import {
   bar,
   button,
-  byZone,
   command,
-  count,
-  fill,
+  displayName,
+  formatNumber,
+  formatSize,
+  groupByZone,
   h,
   link,
-  nameOf,
-  number,
+  pageHeader,
+  pluralize,
   section,
-  size,
+  setChildren,
   table,
-  title,
 } from "./ui.js";
 
-const largest = 10;
+const rankingSize = 10;
 
 export default async function () {
-  const [{ space }, some] = await Promise.all([get("status?brief"), get("bucket-search")]);
-  const head = title("Usage", command`granary usage`),
-    shares = h("div.stack.loose");
-  if (!space) return [head, h("p.empty", "Nothing is stored yet: the cluster has no layout.")];
-  const countAll = async () => fill(shares, rankings(await get("usage")));
-  if (some.next) {
-    fill(
-      shares,
+  const [{ space }, firstPage] = await Promise.all([get("status?brief"), get("bucket-search")]);
+  const head = pageHeader("Usage", command`granary usage`),
+    rankingsView = h("div.stack.loose");
+  if (!space) return [head, h("p.empty", "No data yet: the cluster has no layout.")];
+  const loadRankings = async () => setChildren(rankingsView, rankings(await get("usage")));
+  if (firstPage.next) {
+    setChildren(
+      rankingsView,
       h(
         "div.row",
-        button("Find the largest buckets and keys", countAll),
-        h("small", "This asks the replicas of every bucket."),
+        button("Find the largest buckets and keys", loadRankings),
+        h("small", "This queries the replicas of every bucket."),
       ),
     );
   } else {
-    await countAll().catch(error => fill(shares, h("p.empty", error.message)));
+    await loadRankings().catch(error => setChildren(rankingsView, h("p.empty", error.message)));
   }
   return [
     head,
     section(
-      "Sites and nodes",
-      h("small", `Clients can store ${size(space.room_bytes)} more.`),
+      "Zones and nodes",
+      h("small", `Free space for ${formatSize(space.room_bytes)} of objects.`),
       h(
         "div.cards",
-        byZone(space.nodes).map(([zone, list]) =>
+        groupByZone(space.nodes).map(([zone, list]) =>
           h(
             "div.card",
-            use(
+            usageBar(
               h("h3", zone),
-              space.sites.find(site => site.zone === zone),
+              space.sites.find(z => z.zone === zone),
             ),
-            list.map(n => use(n.name, n)),
+            list.map(n => usageBar(n.name, n)),
           ),
         ),
       ),
     ),
-    shares,
+    rankingsView,
   ];
 }
 
-const use = (name, f) =>
+const usageBar = (name, f) =>
   h(
     "div",
-    h("div.spread", name, h("span", f.unknown ? "not known" : f.percent + " %")),
-    bar([toneOfUse(f.percent), f.percent / 100]),
+    h("div.spread", name, h("span", f.unknown ? "unknown" : f.percent + " %")),
+    bar([usageTone(f.percent), f.percent / 100]),
     !f.unknown &&
       h(
         "small",
-        `${size(f.used_bytes)} used, ${size(f.free_bytes)} free`,
-        f.other_bytes && `, ${size(f.other_bytes)} of other files`,
-        f.days_left && `, full in ${count(f.days_left, "day")}`,
+        `${formatSize(f.used_bytes)} used, ${formatSize(f.free_bytes)} free`,
+        f.other_bytes && `, ${formatSize(f.other_bytes)} of other files`,
+        f.days_left && `, full in ${pluralize(f.days_left, "day")}`,
       ),
   );
 
@@ -81,20 +81,22 @@ const rankings = usage => [
   ranking("keys", usage.keys, k => path`#key?id=${k.id}`),
 ];
 
-function ranking(what, list, address) {
+function ranking(kind, list, toURL) {
   const unknown = list.filter(s => s.error).length;
   return section(
-    "Largest " + what,
-    unknown && h("small", `${number(unknown)} could not be counted.`),
+    "Largest " + kind,
+    unknown && h("small", `${formatNumber(unknown)} could not be counted.`),
     table(
-      ["Name", "Objects", "Size", "Room for"],
+      ["Name", "Objects", "Size", "Available"],
       list
-        .slice(0, largest)
+        .slice(0, rankingSize)
         .map(s => [
-          link(address(s), nameOf(s)),
-          ...(s.error ? ["not known", "", ""] : [number(s.objects), size(s.bytes), size(s.room_bytes)]),
+          link(toURL(s), displayName(s)),
+          ...(s.error
+            ? ["unknown", "", ""]
+            : [formatNumber(s.objects), formatSize(s.bytes), formatSize(s.room_bytes)]),
         ]),
-      `There are no ${what} yet.`,
+      `No ${kind} yet.`,
     ),
   );
 }
