@@ -48,24 +48,20 @@ func (g *Group) Go(name string, f func(ctx context.Context) error) {
 	})
 }
 
-// The pauses before a worker runs again after a panic.
-const (
-	keepMin = 100 * time.Millisecond
-	keepMax = time.Minute
-)
+// restartBackoff is the delay before a task is restarted after a panic.
+var restartBackoff = Backoff{Min: 100 * time.Millisecond, Max: time.Minute}
 
-// Keep starts f as a task that runs as long as the node. After a panic, which is logged and counted as with
-// Go, f runs again. The pause before that doubles with every panic, from keepMin to keepMax. A Broken panic
-// stops the node.
+// Keep starts f as a task that runs for the lifetime of the node. A panic is logged and counted as in Go, and
+// f is restarted with exponential backoff. A Broken panic stops the node.
 func (g *Group) Keep(name string, f func(ctx context.Context) error) {
 	g.Go(name, func(ctx context.Context) error {
-		for pause := keepMin; ; pause = min(2*pause, keepMax) {
+		for retry := 0; ; retry++ {
 			err := Guard(g.env, name, func() error { return f(ctx) })
 			var panicked *PanicError
 			if !errors.As(err, &panicked) {
 				return err
 			}
-			if err := g.env.Sleep(ctx, pause); err != nil {
+			if err := g.env.Sleep(ctx, restartBackoff.Delay(retry)); err != nil {
 				return err
 			}
 			g.env.Count("worker_restarts_total", 1, "task", name)

@@ -28,13 +28,14 @@ const (
 	workers = 16
 	// perObject is what an object costs beside its content, in bytes of content.
 	perObject = 128 << 10
-	// delayMax is the longest wait before a request is tried again. Each wait is twice the one before.
-	delayMax = 2 * time.Minute
 	// failuresMax is how many objects may fail for other reasons than a refusal.
 	failuresMax = 50
 	// listedMax is how many differences a receipt lists.
 	listedMax = 100
 )
+
+// retryBackoff is the delay before a failed request is retried. The importer gives up once it reaches Max.
+var retryBackoff = rt.Backoff{Min: time.Second, Max: 2 * time.Minute}
 
 // RateMin is the lowest rate, in bytes per second. Requests that are slower fail.
 const RateMin = workers * 64 << 10
@@ -228,12 +229,12 @@ func (a advanced) Unwrap() error { return a.error }
 
 // retry calls f until it succeeds, its error is final, or it has failed for minutes without any advance.
 func retry(ctx context.Context, env rt.Env, f func() error) error {
-	for delay := time.Second; ; delay *= 2 {
+	for delay := retryBackoff.Min; ; delay = retryBackoff.Next(delay) {
 		err := f()
 		if errors.As(err, new(advanced)) {
-			delay = time.Second
+			delay = retryBackoff.Min
 		}
-		if err == nil || final(err) || delay > delayMax || env.Sleep(ctx, delay) != nil {
+		if err == nil || final(err) || delay == retryBackoff.Max || env.Sleep(ctx, delay) != nil {
 			return err
 		}
 	}

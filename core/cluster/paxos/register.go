@@ -15,14 +15,11 @@ import (
 	"granary/core/rt"
 )
 
-const (
-	// changeTimeout is the deadline of a change if its context has none.
-	changeTimeout = 10 * time.Second
-	// pauseMin and pauseMax bound the mean pause before the next attempt, which doubles from one to the
-	// other.
-	pauseMin = 20 * time.Millisecond
-	pauseMax = 2 * time.Second
-)
+// changeTimeout bounds a change whose context has no deadline.
+const changeTimeout = 10 * time.Second
+
+// conflictBackoff is the mean delay before a change is retried.
+var conflictBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 2 * time.Second}
 
 // Topology is the part of a *membership.Cluster that registers need.
 type Topology interface {
@@ -82,7 +79,7 @@ func (r *Registers) Change(ctx context.Context, key string,
 	f func(now []byte) ([]byte, error)) (decided []byte, err error) {
 	ctx, cancel := r.env.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	return (&changing{Registers: r, key: key, pause: pauseMin}).run(ctx, f)
+	return (&changing{Registers: r, key: key}).run(ctx, f)
 }
 
 // Read returns the value of a register, nil if none was ever decided.
@@ -92,7 +89,7 @@ func (r *Registers) Change(ctx context.Context, key string,
 func (r *Registers) Read(ctx context.Context, key string) ([]byte, error) {
 	ctx, cancel := r.env.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	c := &changing{Registers: r, key: key, pause: pauseMin, repeatable: true}
+	c := &changing{Registers: r, key: key, repeatable: true}
 	newest, decided, err := c.prepare(ctx, ballot{})
 	if err != nil {
 		return nil, err
@@ -313,7 +310,6 @@ func (c *changing) missed(tally *quorum.Tally, cause error) error {
 // rest waits for a random time before the next attempt, longer each time, so that one of several concurrent
 // changes succeeds.
 func (c *changing) rest(ctx context.Context) error {
-	pause := rt.Jitter(c.env.Rand("register/rest"), c.pause)
-	c.pause = min(2*c.pause, pauseMax)
-	return c.env.Sleep(ctx, pause)
+	c.pause = conflictBackoff.Next(c.pause)
+	return c.env.Sleep(ctx, rt.Jitter(c.env.Rand("register/rest"), c.pause))
 }

@@ -11,21 +11,18 @@ import (
 // Idle is the rest of a worker that has nothing to do before the next [Job.Wake].
 const Idle = time.Duration(math.MaxInt64)
 
-// retryMin and retryMax bound the pause after an error. It doubles while errors follow each other.
-const (
-	retryMin = 10 * time.Second
-	retryMax = 2 * time.Minute
-)
+// errorBackoff is the delay after consecutive failed steps.
+var errorBackoff = rt.Backoff{Min: 10 * time.Second, Max: 2 * time.Minute}
 
-// Start starts the job's worker as a task of g. It calls step again and again, but not while the job is
-// paused. step does a small part of the work, and returns how long there is nothing to do: 0 if there may be
-// more at once. Wake ends that rest early.
+// Start runs the job's worker as a task of g. The worker calls step repeatedly while the job is not paused.
+// Each step does a small amount of work and returns how long to sleep before the next one, or 0 to continue
+// immediately. Wake ends that sleep early.
 //
-// The error of a step, also of one that panicked, is the job's until the next step ends. After an error
-// without a rest, the worker pauses for retryMin to retryMax, and Wake does not shorten that.
+// A step's error or panic is reported as the job's error until the next step ends. If a failed step returns
+// 0, the worker backs off exponentially, and Wake does not shorten that delay.
 func (j *Job) Start(g *rt.Group, step func(context.Context) (rest time.Duration, err error)) {
 	g.Go(j.name, func(ctx context.Context) error {
-		for retry := retryMin; ctx.Err() == nil && j.Wait(ctx) == nil; {
+		for retry := errorBackoff.Min; ctx.Err() == nil && j.Wait(ctx) == nil; {
 			var rest time.Duration
 			err := rt.Guard(j.env, j.name, func() (err error) { rest, err = step(ctx); return err })
 			if ctx.Err() != nil {
@@ -33,10 +30,10 @@ func (j *Job) Start(g *rt.Group, step func(context.Context) (rest time.Duration,
 			}
 			if j.SetError(err); err != nil && rest == 0 {
 				_ = j.env.Sleep(ctx, retry)
-				retry = min(2*retry, retryMax)
+				retry = errorBackoff.Next(retry)
 				continue
 			}
-			if retry = retryMin; rest == Idle {
+			if retry = errorBackoff.Min; rest == Idle {
 				_ = j.bell.Park(ctx)
 			} else if rest > 0 {
 				_ = j.bell.ParkFor(ctx, rest)

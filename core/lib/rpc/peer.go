@@ -312,7 +312,7 @@ func (ep *Endpoint) dialled(p *peer, s *slot, future *rt.Future[*conn], c *conn,
 
 // backoff doubles from BackoffMin to BackoffMax; up to a quarter is taken off at random.
 func (ep *Endpoint) backoff(failures int, jitter int64) time.Duration {
-	d := min(ep.cfg.BackoffMin<<min(failures, 20), ep.cfg.BackoffMax)
+	d := rt.Backoff{Min: ep.cfg.BackoffMin, Max: ep.cfg.BackoffMax}.Delay(failures)
 	return d - time.Duration(jitter%max(int64(d)/4, 1))
 }
 

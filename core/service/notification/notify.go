@@ -37,9 +37,6 @@ const (
 	findEvery = 5 * time.Second
 	// postTimeout bounds a request to a webhook.
 	postTimeout = 10 * time.Second
-	// pauseMin and pauseMax bound the pause after an error. It doubles while errors follow each other.
-	pauseMin = time.Second
-	pauseMax = 2 * time.Minute
 	// tasksMax is how many webhooks are told at a time.
 	tasksMax = 32
 	// pagesMax is how many pages are told before the next look.
@@ -53,6 +50,9 @@ const (
 	// answerMax is how much is read of an answer, in bytes, so that its connection can be used again.
 	answerMax = 4 << 10
 )
+
+// deliveryBackoff is the mean delay after consecutive failed deliveries to a webhook.
+var deliveryBackoff = rt.Backoff{Min: time.Second, Max: 2 * time.Minute}
 
 // KeptFor and KeptMax bound the changes of a bucket that wait for its webhook. Older ones are dropped.
 const (
@@ -205,7 +205,7 @@ func (w *Worker) serve(ctx context.Context, h *hook) {
 		h.pause, h.next = 0, 0
 		return
 	}
-	h.pause = min(max(2*h.pause, pauseMin), pauseMax)
+	h.pause = deliveryBackoff.Next(h.pause)
 	h.next = w.Env.Now() + rt.Jitter(w.Env.Rand("notify"), h.pause)
 }
 

@@ -315,7 +315,7 @@ func TestAway(t *testing.T) {
 	}
 	w.run(time.Hour)
 	w.hooks["photos"].status = 0
-	w.run(pauseMax * 2)
+	w.run(deliveryBackoff.Max * 2)
 	w.expect("photos", "b.jpg Created:Put")
 	if got := state(); got != (State{Dropped: 1}) {
 		t.Errorf("%+v", got)

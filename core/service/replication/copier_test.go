@@ -59,7 +59,7 @@ func TestTurns(t *testing.T) {
 		refused := errors.New("refused")
 		for i := range 3 {
 			c.finish(item{key: "a"}, refused)
-			_ = env.Sleep(env.Background(), retryMin<<i-time.Second)
+			_ = env.Sleep(env.Background(), retryBackoff.Min<<i-time.Second)
 			early := turns()
 			_ = env.Sleep(env.Background(), time.Second)
 			if late := turns(); early != "c1 1" || late != "a2 c1 1" {

@@ -19,12 +19,12 @@ const (
 	// takeover is how long a node waits before it goes on where another one was, or itself before a restart.
 	// By then the other store has finished most requests of that time, and none is repeated.
 	takeover = time.Minute
-	// retryMin and retryMax bound the pause after a failure. It doubles with each one.
-	retryMin = 10 * time.Second
-	retryMax = 10 * time.Minute
 	// failuresMax is how many keys may fail before others wait for them.
 	failuresMax = 10_000
 )
+
+// retryBackoff is the delay after consecutive failures of a key or of a whole bucket.
+var retryBackoff = rt.Backoff{Min: 10 * time.Second, Max: 10 * time.Minute}
 
 // copying is the work for one bucket.
 type copying struct {
@@ -53,11 +53,6 @@ type failure struct {
 	tries int
 	again time.Duration // when it may be tried
 	err   error
-}
-
-// retry returns the pause after so many failures.
-func retry(tries int) time.Duration {
-	return min(retryMin<<min(tries-1, 10), retryMax)
 }
 
 // run copies the bucket as long as that is this node's work.
@@ -89,8 +84,8 @@ func (c *copying) run(ctx context.Context) {
 			c.w.Env.Warn("bucket replication has stopped", "bucket", c.name, "err", err)
 		}
 		if err != nil {
+			_ = c.w.Env.Sleep(ctx, min(retryBackoff.Delay(tries), around))
 			tries++
-			_ = c.w.Env.Sleep(ctx, min(retry(tries), around))
 		} else if tries = 0; idle && from == nil {
 			_ = c.w.Env.Sleep(ctx, look)
 		}
@@ -297,8 +292,8 @@ func (c *copying) finish(it item, err error) {
 		f = &failure{}
 		c.failed[it.key] = f
 	}
+	f.again, f.err = c.w.Env.Now()+retryBackoff.Delay(f.tries), err
 	f.tries++
-	f.again, f.err = c.w.Env.Now()+retry(f.tries), err
 }
 
 // take takes off the list what is done.

@@ -12,10 +12,12 @@ import (
 // Constants for tests outside the package.
 const (
 	RemoveDelay = removeDelay
-	ResyncMax   = resyncMax
 	ScrubEvery  = scrubEvery
 	ScrubGrace  = scrubGrace
 )
+
+// ResyncMax is the longest delay between resync attempts.
+var ResyncMax = resyncBackoff.Max
 
 // Known reports presence.
 func (s *Store) Known(h Hash) (bool, error) { return s.present(h) }

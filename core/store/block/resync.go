@@ -30,11 +30,11 @@ const (
 	// surveysBefore is how many pages of unranked blocks are surveyed first.
 	resyncBatch   = 64
 	surveysBefore = 4
-	// resyncMin and resyncMax bound the time between retries of blocks that could not be fetched. It doubles
-	// while no block is found.
-	resyncMin = 10 * time.Second
-	resyncMax = 2 * time.Minute
 )
+
+// resyncBackoff is the delay before blocks that could not be fetched are retried. It is reset whenever a block
+// is fetched.
+var resyncBackoff = rt.Backoff{Min: 10 * time.Second, Max: 2 * time.Minute}
 
 // resync fetches blocks that are referenced here and not present, those with the fewest copies first.
 type resync struct {
@@ -63,7 +63,7 @@ func (q *resync) step(ctx context.Context) (rest time.Duration, err error) {
 	}
 	now := q.s.env.Now()
 	if q.retryAt == 0 {
-		q.wait = min(max(2*q.wait, resyncMin), resyncMax)
+		q.wait = resyncBackoff.Next(q.wait)
 		q.retryAt = now + q.wait
 	}
 	if now < q.retryAt {

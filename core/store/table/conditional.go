@@ -36,11 +36,8 @@ var ErrConflict = errors.New("other conditional writes were faster")
 // write happened. The row has certainly left the state that Judge accepted.
 var ErrOverwritten = errors.New("later writes have replaced the row")
 
-const (
-	// restMin and restMax bound the mean pause after an attempt that another one was faster than. It doubles.
-	restMin = 20 * time.Millisecond
-	restMax = 500 * time.Millisecond
-)
+// conflictBackoff is the mean delay before a conditional write that lost to a concurrent one is retried.
+var conflictBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 500 * time.Millisecond}
 
 // WriteIf writes a row if Judge accepts its present state, and returns the head of the new state.
 //
@@ -109,7 +106,7 @@ func (c *contest) run(ctx context.Context) (replica.Head, error) {
 			return head, err
 		}
 	}
-	for rest := restMin; quorum.InTime(c.env, ctx); {
+	for rest := conflictBackoff.Min; quorum.InTime(c.env, ctx); {
 		began := c.env.Now()
 		head, err := c.attempt(ctx)
 		switch err {
@@ -123,7 +120,7 @@ func (c *contest) run(ctx context.Context) (replica.Head, error) {
 		if err := c.env.Sleep(ctx, rt.Jitter(c.env.Rand("table/conditional"), rest)); err != nil {
 			break
 		}
-		rest = min(2*rest, restMax)
+		rest = conflictBackoff.Next(rest)
 	}
 	return replica.Head{}, c.timedOut()
 }

@@ -219,7 +219,7 @@ func (d *decider) settle(ctx context.Context) (*Fetched, error) {
 		if !errors.Is(err, errPassed) && !d.replanned(view) {
 			return nil, err
 		}
-		if err := d.env.Sleep(ctx, rt.Jitter(d.env.Rand("table/conditional"), restMin)); err != nil {
+		if err := d.env.Sleep(ctx, rt.Jitter(d.env.Rand("table/conditional"), conflictBackoff.Min)); err != nil {
 			return nil, ownError("read", d.subject, err, false)
 		}
 	}

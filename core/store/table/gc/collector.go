@@ -35,8 +35,8 @@ type Config struct {
 const (
 	// purgePause is the pause between two transactions that remove tombstones.
 	purgePause = 10 * time.Millisecond
-	// delaysMax bounds the doublings of the time between two passes while GC rounds fail.
-	delaysMax = 3
+	// slowdownMax is the largest factor by which failed passes lengthen the interval between passes.
+	slowdownMax = 8
 )
 
 // Collector removes this node's tombstones up to the purge mark, and starts the GC rounds that raise the
@@ -69,7 +69,8 @@ func (c *Collector) Start(g *rt.Group) {
 // pause returns the time to the next pass. It doubles while passes fail.
 func (c *Collector) pause() time.Duration {
 	_, every := c.limits()
-	return rt.Jitter(c.Env.Rand("table/tombstones"), every<<min(c.fails, delaysMax))
+	backoff := rt.Backoff{Min: every, Max: slowdownMax * every}
+	return rt.Jitter(c.Env.Rand("table/tombstones"), backoff.Delay(c.fails))
 }
 
 // collect makes a pass, and counts failures in a row.

@@ -20,11 +20,10 @@ const (
 	hintedEvery = time.Second
 	// roundMax is the longest sync session with one partner. It continues after the others had theirs.
 	roundMax = time.Minute
-	// backOffMin and backOffMax bound the pause after a failed session with a partner. The pause doubles with
-	// every failure.
-	backOffMin = 2 * time.Second
-	backOffMax = 30 * time.Second
 )
+
+// sessionBackoff is the delay before a partner is tried again after failed sync sessions.
+var sessionBackoff = rt.Backoff{Min: 2 * time.Second, Max: 30 * time.Second}
 
 // AntiEntropyJob is the name of the job that syncs with one partner after another.
 const AntiEntropyJob = "anti-entropy"
@@ -162,7 +161,7 @@ func (e *antiEntropy) recordResult(peer rt.NodeID, err error) error {
 		return nil
 	}
 	f := e.failed[peer]
-	f.until = e.r.env.Now() + min(backOffMin<<min(f.times, 10), backOffMax)
+	f.until = e.r.env.Now() + sessionBackoff.Delay(f.times)
 	f.times++
 	e.failed[peer] = f
 	e.last = fmt.Errorf("sync with %s: %w", e.r.topology.Describe(peer), err)
