@@ -88,11 +88,14 @@ func (m *Mailbox) end() {
 	}
 }
 
-// watch follows the changes of all servers until ctx ends. After failures it pauses up to 30 s.
+// watchBackoff is the delay after consecutive failures to follow a mailbox.
+var watchBackoff = rt.Backoff{Min: time.Second / 2, Max: 30 * time.Second}
+
+// watch follows the changes made by all servers until ctx ends. Only persistent failures are reported.
 func (m *Mailbox) watch(ctx context.Context) error {
 	for pause := time.Duration(0); m.env.Sleep(ctx, pause) == nil; {
 		err := m.follow(ctx)
-		if pause = min(2*pause+time.Second/2, 30*time.Second); err == nil {
+		if pause = watchBackoff.Next(pause); err == nil {
 			pause = 0
 		} else if ctx.Err() == nil && pause > 10*time.Second {
 			m.report("follow a mailbox", err)
