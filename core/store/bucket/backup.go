@@ -74,9 +74,7 @@ func (s *Store) Load(ctx context.Context, one Saved) (was *CopyTo, err error) {
 			return nil, err
 		}
 	}
-	if err := s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
-		row.settings(delta, stamp)
-	}); err != nil {
+	if err := s.changeBucket(ctx, b, row.restoreInto); err != nil {
 		return nil, err
 	}
 	if n := row.Notification.Value; n != nil {
@@ -87,18 +85,13 @@ func (s *Store) Load(ctx context.Context, one Saved) (was *CopyTo, err error) {
 	return row.CopyTo.Value, nil
 }
 
-// settings puts into delta the grants and those settings that are in the bucket's row alone.
-func (b bucketRow) settings(delta *bucketRow, stamp hlc.Stamp) {
+// restoreInto copies the grants and the plain settings into delta, with a new timestamp.
+func (b bucketRow) restoreInto(delta *bucketRow, stamp hlc.Stamp) {
 	for key, g := range b.Grants.All() {
 		delta.Grants = delta.Grants.With(key, crdt.LWW[uint8]{Stamp: stamp, Value: g.Value})
 	}
-	delta.CORS, delta.Level, delta.Policy, delta.Block = b.CORS, b.Level, b.Policy, b.Block
-	delta.Site, delta.Quota, delta.Tags, delta.Lifecycle = b.Site, b.Quota, b.Tags, b.Lifecycle
-	delta.MaxRetention = b.MaxRetention
-	for _, of := range []*hlc.Stamp{&delta.CORS.Stamp, &delta.Level.Stamp, &delta.Policy.Stamp,
-		&delta.Block.Stamp, &delta.Site.Stamp, &delta.Quota.Stamp, &delta.Tags.Stamp,
-		&delta.Lifecycle.Stamp, &delta.MaxRetention.Stamp} {
-		*of = stamp
+	for _, s := range plainSettings {
+		s.restore(delta, &b, stamp)
 	}
 }
 

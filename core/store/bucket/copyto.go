@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"granary/core/lib/crdt"
-	"granary/core/lib/hlc"
 	"granary/core/rt/outbound"
 )
 
@@ -61,7 +59,5 @@ func (s *Store) SetCopyTo(ctx context.Context, b Bucket, to *CopyTo) error {
 	if err := to.check(b.Name); err != nil {
 		return err
 	}
-	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
-		delta.CopyTo = crdt.LWW[*CopyTo]{Stamp: stamp, Value: to}
-	})
+	return replicationSetting.set(ctx, s, b, to)
 }

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"granary/core/lib/codec"
-	"granary/core/lib/crdt"
-	"granary/core/lib/hlc"
 )
 
 const (
@@ -91,9 +89,7 @@ func (s *Store) SetMaxRetention(ctx context.Context, b Bucket, days int) error {
 	if err := CheckMaxRetention(days, b); err != nil {
 		return err
 	}
-	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
-		delta.MaxRetention = crdt.LWW[int]{Stamp: stamp, Value: days}
-	})
+	return maxRetentionSetting.set(ctx, s, b, days)
 }
 
 // SetClusterMaxRetention is SetMaxRetention for all buckets; 0 restores DefaultMaxRetentionDays.

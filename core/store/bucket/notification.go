@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"granary/core/cluster/quorum"
-	"granary/core/lib/crdt"
 	"granary/core/rt/outbound"
 )
 
@@ -105,8 +104,7 @@ func (s *Store) SetNotification(ctx context.Context, b Bucket,
 			n.Secret = s.newSecret()
 		}
 	}
-	if err := write(ctx, s, s.rows.buckets, b.Name, bucketRow{Incarnation: row.Incarnation,
-		Notification: crdt.LWW[*Notification]{Stamp: stamp, Value: n}}); err != nil {
+	if err := write(ctx, s, s.rows.buckets, b.Name, notificationSetting.delta(row, stamp, n)); err != nil {
 		return nil, err
 	}
 	err = s.setNotifier(ctx, b, n != nil)

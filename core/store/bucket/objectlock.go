@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"granary/core/cluster/quorum"
-	"granary/core/lib/hlc"
 )
 
 // RetentionMode says how strictly a version is retained. A greater one is stricter.
@@ -76,9 +75,7 @@ func (s *Store) SetObjectLock(ctx context.Context, b Bucket, l ObjectLock) error
 			return err
 		}
 	}
-	err := s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
-		delta.ObjectLock.Stamp, delta.ObjectLock.Value = stamp, &l
-	})
+	err := objectLockSetting.set(ctx, s, b, &l)
 	if b.ObjectLock == nil { // the bucket can no longer suspend its versions
 		return quorum.Incomplete(fmt.Sprintf("object lock of bucket %q", b.Name), err)
 	}

@@ -3,8 +3,6 @@ package bucket
 import (
 	"context"
 	"fmt"
-
-	"granary/core/lib/crdt"
 )
 
 func (q Quota) check() error {
@@ -28,8 +26,7 @@ func (s *Store) SetQuota(ctx context.Context, b Bucket, change func(*Quota)) (Qu
 	if change(&q); q.check() != nil {
 		return Quota{}, q.check()
 	}
-	return q, write(ctx, s, s.rows.buckets, b.Name, bucketRow{Incarnation: row.Incarnation,
-		Quota: crdt.LWW[Quota]{Stamp: stamp, Value: q}})
+	return q, write(ctx, s, s.rows.buckets, b.Name, quotaSetting.delta(row, stamp, q))
 }
 
 // SetKeyQuota replaces the quota of an access key, for all buckets that it owns together; 0 removes it. It

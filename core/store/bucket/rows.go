@@ -73,16 +73,10 @@ func (b bucketRow) Join(o bucketRow) bucketRow {
 	out := bucketRow{Incarnation: b.Incarnation.Join(o.Incarnation)}
 	for _, r := range [...]bucketRow{b, o} {
 		if r.Incarnation.Stamp == out.Incarnation.Stamp && r.Incarnation.Value.equal(out.Incarnation.Value) {
-			out.Grants, out.CORS = out.Grants.Join(r.Grants), out.CORS.Join(r.CORS)
-			out.Level, out.Site = out.Level.Join(r.Level), out.Site.Join(r.Site)
-			out.Policy, out.Block = out.Policy.Join(r.Policy), out.Block.Join(r.Block)
-			out.Quota = out.Quota.Join(r.Quota)
-			out.Tags, out.Lifecycle = out.Tags.Join(r.Tags), out.Lifecycle.Join(r.Lifecycle)
-			out.Versioning = out.Versioning.Join(r.Versioning)
-			out.ObjectLock = out.ObjectLock.Join(r.ObjectLock)
-			out.MaxRetention = out.MaxRetention.Join(r.MaxRetention)
-			out.Notification = out.Notification.Join(r.Notification)
-			out.CopyTo, out.Source = out.CopyTo.Join(r.CopyTo), out.Source.Join(r.Source)
+			out.Grants, out.Versioning = out.Grants.Join(r.Grants), out.Versioning.Join(r.Versioning)
+			for _, s := range allSettings {
+				s.join(&out, &r)
+			}
 		}
 	}
 	return out
@@ -90,9 +84,10 @@ func (b bucketRow) Join(o bucketRow) bucketRow {
 
 // stamp is the newest timestamp in the row. A change of the row needs a later one.
 func (b bucketRow) stamp() hlc.Stamp {
-	newest := max(b.Incarnation.Stamp, b.CORS.Stamp, b.Level.Stamp, b.Policy.Stamp, b.Block.Stamp,
-		b.Site.Stamp, b.Quota.Stamp, b.Tags.Stamp, b.Lifecycle.Stamp, b.ObjectLock.Stamp,
-		b.Notification.Stamp, b.CopyTo.Stamp, b.Source.Stamp, b.MaxRetention.Stamp)
+	newest := b.Incarnation.Stamp
+	for _, s := range allSettings {
+		newest = max(newest, s.stamp(&b))
+	}
 	for _, g := range b.Grants.All() {
 		newest = max(newest, g.Stamp)
 	}

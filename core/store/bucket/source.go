@@ -3,7 +3,6 @@ package bucket
 import (
 	"context"
 
-	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 )
 
@@ -43,6 +42,6 @@ func (s *Store) SetSource(ctx context.Context, b Bucket, from *Source) error {
 		} else if from != nil {
 			from.Since = stamp.Time().Unix()
 		}
-		delta.Source = crdt.LWW[*Source]{Stamp: stamp, Value: from}
+		sourceSetting.assign(delta, stamp, from)
 	})
 }

@@ -374,9 +374,7 @@ func (s *Store) SetCORS(ctx context.Context, b Bucket, rules cors.Rules) error {
 			return err
 		}
 	}
-	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
-		delta.CORS = crdt.LWW[cors.Rules]{Stamp: stamp, Value: rules}
-	})
+	return corsSetting.set(ctx, s, b, rules)
 }
 
 // SetSite configures a bucket as a web site; nil: it is none. Of two concurrent changes one wins. Rounds: 2.
@@ -388,9 +386,7 @@ func (s *Store) SetSite(ctx context.Context, b Bucket, site *website.Site) error
 			return err
 		}
 	}
-	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
-		delta.Site = crdt.LWW[*website.Site]{Stamp: stamp, Value: site}
-	})
+	return websiteSetting.set(ctx, s, b, site)
 }
 
 // SetTags replaces a bucket's tags; none removes them. Of two concurrent changes one wins. Rounds: 2.
@@ -400,9 +396,7 @@ func (s *Store) SetTags(ctx context.Context, b Bucket, tags tagging.Set) error {
 	if err := tags.Check(); err != nil {
 		return err
 	}
-	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
-		delta.Tags = crdt.LWW[tagging.Set]{Stamp: stamp, Value: tags}
-	})
+	return tagsSetting.set(ctx, s, b, tags)
 }
 
 // SetLifecycle replaces the rules by which a bucket's objects expire; none removes them. Of two concurrent
@@ -416,9 +410,7 @@ func (s *Store) SetLifecycle(ctx context.Context, b Bucket, rules lifecycle.Rule
 			return err
 		}
 	}
-	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
-		delta.Lifecycle = crdt.LWW[lifecycle.Rules]{Stamp: stamp, Value: rules}
-	})
+	return lifecycleSetting.set(ctx, s, b, rules)
 }
 
 // SetConsistency sets the default consistency of requests to a bucket's objects. Of two concurrent changes
@@ -426,9 +418,7 @@ func (s *Store) SetLifecycle(ctx context.Context, b Bucket, rules lifecycle.Rule
 //
 // Errors: ErrNoSuchBucket, also if the name now belongs to another bucket; *quorum.Error.
 func (s *Store) SetConsistency(ctx context.Context, b Bucket, level table.Consistency) error {
-	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
-		delta.Level = crdt.LWW[table.Consistency]{Stamp: stamp, Value: level}
-	})
+	return consistencySetting.set(ctx, s, b, level)
 }
 
 // SetPolicy replaces a bucket's policy; nil removes it. Of two concurrent changes one wins. Rounds: 2.
@@ -450,9 +440,7 @@ func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error
 			return err
 		}
 	}
-	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
-		delta.Policy = crdt.LWW[string]{Stamp: stamp, Value: p.Document()}
-	})
+	return policySetting.set(ctx, s, b, p.Document())
 }
 
 // SetBlock replaces a bucket's public access block; nil removes it. Of two concurrent changes one wins.
@@ -460,9 +448,7 @@ func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error
 //
 // Errors: ErrNoSuchBucket, also if the name now belongs to another bucket; *quorum.Error.
 func (s *Store) SetBlock(ctx context.Context, b Bucket, block *policy.PublicAccessBlock) error {
-	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
-		delta.Block = crdt.LWW[*policy.PublicAccessBlock]{Stamp: stamp, Value: block}
-	})
+	return blockSetting.set(ctx, s, b, block)
 }
 
 // readSameForChange is readBucketForChange that fails if the name now belongs to another bucket.
