@@ -13,12 +13,12 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/layout"
 	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/s3/lifecycle"
+	"granary/core/service/assignment"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
@@ -49,19 +49,13 @@ type Buckets interface {
 	Fresh(context.Context) error
 }
 
-// Topology has the replicas; *membership.Cluster implements it.
-type Topology interface {
-	// First returns the node that does what one replica has to do.
-	First(layout.Prefix) (rt.NodeID, bool)
-}
-
 // Config has the parts of a Worker. All but Day are needed.
 type Config struct {
 	Env      rt.Env // its wall clock says which day it is
 	KV       kv.Store
 	Objects  Objects
 	Buckets  Buckets
-	Topology Topology
+	Topology assignment.Topology
 	Jobs     *job.Registry
 	Day      lifecycle.Day // zero: a calendar day
 }
@@ -147,7 +141,7 @@ func (w *Worker) step(ctx context.Context) (rest time.Duration, err error) {
 func (w *Worker) next(ctx context.Context) (*bucket.Bucket, error) {
 	if w.at.Next != nil && w.name != "" { // the bucket at hand goes on, unless it is gone
 		b, err := w.Buckets.ByName(ctx, w.name)
-		if err == nil && b.ID == w.at.Bucket && w.first(b.ID) {
+		if err == nil && b.ID == w.at.Bucket && assignment.IsLocal(w.Env, w.Topology, b.ID) {
 			return &b, nil
 		}
 	}
@@ -159,17 +153,11 @@ func (w *Worker) next(ctx context.Context) (*bucket.Bucket, error) {
 	for _, b := range all {
 		order := bytes.Compare(b.ID[:], w.at.Bucket[:])
 		open := order > 0 || order == 0 && w.at.Next != nil
-		if open && !w.done[b.ID] && w.first(b.ID) {
+		if open && !w.done[b.ID] && assignment.IsLocal(w.Env, w.Topology, b.ID) {
 			return &b, nil
 		}
 	}
 	return nil, nil
-}
-
-// first reports whether a bucket is the work of this node.
-func (w *Worker) first(b bucket.BucketID) bool {
-	first, ok := w.Topology.First(object.PrefixOf(b))
-	return ok && first == w.Env.Self()
 }
 
 func (w *Worker) count(page object.Expired) {

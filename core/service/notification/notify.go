@@ -19,11 +19,11 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/layout"
 	"granary/core/lib/job"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
+	"granary/core/service/assignment"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
@@ -81,18 +81,12 @@ type Buckets interface {
 	ByName(context.Context, string) (bucket.Bucket, error)
 }
 
-// Topology has the replicas; *membership.Cluster implements it.
-type Topology interface {
-	// First returns the node that does what one replica has to do.
-	First(layout.Prefix) (rt.NodeID, bool)
-}
-
 // Config has the parts of a Worker. All are needed.
 type Config struct {
 	Env      rt.Env // its wall clock says how old changes are
 	Objects  Objects
 	Buckets  Buckets
-	Topology Topology
+	Topology assignment.Topology
 	Endpoint *rpc.Endpoint
 	Outbound outbound.Client
 	Jobs     *job.Registry
@@ -181,8 +175,7 @@ func (w *Worker) find() error {
 	}
 	w.hooks = nil
 	for _, b := range all {
-		first, ok := w.Topology.First(object.PrefixOf(b.ID))
-		if b.Notification == nil || !ok || first != w.Env.Self() {
+		if b.Notification == nil || !assignment.IsLocal(w.Env, w.Topology, b.ID) {
 			continue
 		}
 		h := former[b.ID]

@@ -2,13 +2,12 @@ package notification
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/service/assignment"
 	"granary/core/store/bucket"
-	"granary/core/store/object"
 )
 
 // State is how it goes with the webhook of a bucket.
@@ -53,8 +52,6 @@ func (w *Worker) handleState(_ context.Context, _ rt.NodeID, req *stateRequest) 
 	return nil, nil
 }
 
-var errNobody = errors.New("no node is up that tells the webhook")
-
 // State returns how it goes with the webhook of a bucket.
 //
 // Errors: *quorum.Error; those of a call to the node that tells the webhook.
@@ -62,11 +59,11 @@ func (w *Worker) State(ctx context.Context, b bucket.BucketID) (s State, err err
 	if s.Waiting, err = w.Objects.Waiting(ctx, b, bucket.Notifier); err != nil {
 		return s, err
 	}
-	first, ok := w.Topology.First(object.PrefixOf(b))
-	if !ok {
-		return s, errNobody
+	node, err := assignment.Node(w.Topology, b)
+	if err != nil {
+		return s, err
 	}
-	resp, err := methodState.Call(ctx, w.Endpoint, first, &stateRequest{b})
+	resp, err := methodState.Call(ctx, w.Endpoint, node, &stateRequest{b})
 	if err != nil {
 		return s, err
 	}

@@ -16,12 +16,12 @@ import (
 	"errors"
 	"time"
 
-	"granary/core/layout"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
+	"granary/core/service/assignment"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
@@ -37,19 +37,13 @@ const (
 	nodeMax  = 32
 )
 
-// Topology has the replicas; *membership.Cluster implements it.
-type Topology interface {
-	// First returns the node that does what one replica has to do.
-	First(layout.Prefix) (rt.NodeID, bool)
-}
-
 // Config has the parts of a Worker. All are needed.
 type Config struct {
 	Env      rt.Env // its wall clock signs requests
 	KV       kv.Store
 	Objects  *object.Store
 	Buckets  *bucket.Store
-	Topology Topology
+	Topology assignment.Topology
 	Endpoint *rpc.Endpoint
 	HTTP     outbound.Client
 	Jobs     *job.Registry
@@ -114,7 +108,8 @@ func (w *Worker) step(ctx context.Context) (time.Duration, error) {
 			continue
 		}
 		noted, err := w.noted(all[i].ID)
-		if failed = append(failed, err); (noted || all[i].CopyTo != nil) && w.first(all[i].ID) {
+		failed = append(failed, err)
+		if (noted || all[i].CopyTo != nil) && assignment.IsLocal(w.Env, w.Topology, all[i].ID) {
 			w.begin(all[i])
 		}
 	}
@@ -125,12 +120,6 @@ func (w *Worker) step(ctx context.Context) (time.Duration, error) {
 func (w *Worker) noted(b bucket.BucketID) (bool, error) {
 	all, err := w.Buckets.ConsumersOf(b)
 	return all&bucket.Copier != 0, err
-}
-
-// first reports whether a bucket is the work of this node.
-func (w *Worker) first(b bucket.BucketID) bool {
-	first, ok := w.Topology.First(object.PrefixOf(b))
-	return ok && first == w.Env.Self()
 }
 
 // of returns the task of a bucket, nil if there is none.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/rt"
+	"granary/core/service/assignment"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
@@ -106,7 +107,8 @@ func (c *copying) end(ctx context.Context) {
 // settings reads those of the bucket. They are nil if there is nothing more to do here.
 func (c *copying) settings(ctx context.Context) (*bucket.Bucket, error) {
 	b, err := c.w.Buckets.ByName(ctx, c.name)
-	if errors.Is(err, bucket.ErrNoSuchBucket) || err == nil && (b.ID != c.id || !c.w.first(b.ID)) {
+	if errors.Is(err, bucket.ErrNoSuchBucket) ||
+		err == nil && (b.ID != c.id || !assignment.IsLocal(c.w.Env, c.w.Topology, b.ID)) {
 		return nil, nil
 	}
 	var noted bool

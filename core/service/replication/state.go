@@ -2,11 +2,11 @@ package replication
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/service/assignment"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
@@ -49,11 +49,11 @@ var methodState = rpc.NewMethod[stateRequest, State]("copier.state", rpc.Meta)
 //
 // Errors: that of the call to the node that copies the bucket.
 func (w *Worker) State(ctx context.Context, b bucket.BucketID) (State, error) {
-	first, ok := w.Topology.First(object.PrefixOf(b))
-	if !ok {
-		return State{}, fmt.Errorf("no node that is up has all of the bucket")
+	node, err := assignment.Node(w.Topology, b)
+	if err != nil {
+		return State{}, err
 	}
-	s, err := methodState.Call(ctx, w.Endpoint, first, &stateRequest{b})
+	s, err := methodState.Call(ctx, w.Endpoint, node, &stateRequest{b})
 	if err != nil {
 		return State{}, err
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/service/assignment"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
@@ -94,8 +95,8 @@ func (w *walk) enterBucket(ctx context.Context) {
 
 // randomKey returns the key of a random object of the bucket. It is empty if no replica tells one.
 func (w *walk) randomKey(ctx context.Context) string {
-	node, ok := w.Cluster.First(object.PrefixOf(w.At.ID))
-	if !ok {
+	node, err := assignment.Node(w.Cluster, w.At.ID)
+	if err != nil {
 		return ""
 	}
 	ctx, cancel := w.Env.WithTimeout(ctx, keyTimeout)

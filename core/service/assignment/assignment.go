@@ -1,0 +1,39 @@
+// Package assignment selects the node that runs the background work for a bucket.
+//
+// A bucket is assigned to the first of its replicas that is reachable and holds all acknowledged data. Every
+// node evaluates this from its own view of the cluster, without an election or a lease. While views differ,
+// two nodes may work on the same bucket, so the work must be safe to repeat.
+package assignment
+
+import (
+	"errors"
+
+	"granary/core/layout"
+	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+)
+
+// ErrUnassigned means that no node is eligible to work on a bucket.
+var ErrUnassigned = errors.New("no in-sync replica of the bucket is reachable")
+
+// Topology locates replicas. *membership.Cluster implements it.
+type Topology interface {
+	// First returns the first reachable replica of a partition that holds all acknowledged data.
+	First(layout.Prefix) (rt.NodeID, bool)
+}
+
+// Node returns the node to which a bucket is assigned, or ErrUnassigned.
+func Node(t Topology, b bucket.BucketID) (rt.NodeID, error) {
+	node, ok := t.First(object.PrefixOf(b))
+	if !ok {
+		return node, ErrUnassigned
+	}
+	return node, nil
+}
+
+// IsLocal reports whether a bucket is assigned to the node of env.
+func IsLocal(env rt.Env, t Topology, b bucket.BucketID) bool {
+	node, err := Node(t, b)
+	return err == nil && node == env.Self()
+}
