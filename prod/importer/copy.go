@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"slices"
 
-	"granary/core/lib/job"
 	s3client "granary/core/s3/client"
+	"granary/core/s3/transfer"
 )
 
 // bring copies the versions of a key that are missing.
@@ -77,7 +77,7 @@ func (i *Importer) copy(ctx context.Context, m *Move, v *s3client.Version, condi
 	}
 	maps.Copy(h, condition)
 	err = m.From.Get(ctx, v, 0, v.Size, func(body io.Reader) error {
-		_, err := m.To.Put(ctx, v.Key, h, paced{ctx, i.job, body}, v.Size)
+		_, err := m.To.Put(ctx, v.Key, h, transfer.Throttle(ctx, i.job, body), v.Size)
 		return err
 	})
 	if err == nil {
@@ -86,103 +86,69 @@ func (i *Importer) copy(ctx context.Context, m *Move, v *s3client.Version, condi
 	return err
 }
 
-// errParts means that the parts of an earlier run are of something else.
-var errParts = errors.New("the object has changed since its first parts were copied: all are copied again")
-
 // copyParts copies an object in parts of a size. It goes on in an unfinished upload.
 func (i *Importer) copyParts(ctx context.Context, m *Move, v *s3client.Version, h, condition http.Header,
 	size int64) error {
-	upload, sent, err := i.resume(ctx, m, v, size)
-	if err == nil && upload == "" {
-		upload, err = m.To.Create(ctx, v.Key, h)
-		i.uploads.Store(m.To.Name+"/"+v.Key, upload)
+	up, err := i.resume(ctx, m, v, size)
+	if err == nil && up == nil {
+		up = &transfer.Upload{}
+		up.ID, err = m.To.Create(ctx, v.Key, h)
+		i.uploads.Store(m.To.Name+"/"+v.Key, up.ID)
 	}
 	if err != nil {
 		return err
 	}
-	var parts []s3client.Part
 	stored := false
-	for off := int64(0); off < v.Size || off == 0; off += size {
-		n, want := len(parts)+1, min(size, v.Size-off)
-		part, ok := sent[n]
-		if !ok || part.Size != want {
-			err := m.From.Get(ctx, v, off, want, func(body io.Reader) (err error) {
-				part, err = m.To.PutPart(ctx, v.Key, upload, n, nil, paced{ctx, i.job, body}, want)
+	for n, off := 1, int64(0); off < v.Size || off == 0; n, off = n+1, off+size {
+		want := min(size, v.Size-off)
+		err := up.AddPart(n, want, func() (part s3client.Part, err error) {
+			err = m.From.Get(ctx, v, off, want, func(body io.Reader) (err error) {
+				part, err = m.To.PutPart(ctx, v.Key, up.ID, n, nil, transfer.Throttle(ctx, i.job, body), want)
 				return err
 			})
-			if err != nil && stored {
-				return advanced{err}
-			} else if err != nil {
-				return err
-			}
-			stored = true
+			stored = stored || err == nil
+			return part, err
+		})
+		if err != nil && stored {
+			return advanced{err}
+		} else if err != nil {
+			return err
 		}
-		parts = append(parts, part)
 		i.job.Add(want)
 	}
 	i.job.Add(perObject)
-	if len(sent) > 0 {
-		if etag, err := m.From.ETag(ctx, v); err != nil {
-			return err
-		} else if etag != s3client.ETagOf(parts) {
-			return errors.Join(errParts, m.To.Abort(ctx, v.Key, upload))
-		}
+	err = up.Verify(func() (string, error) { return m.From.ETag(ctx, v) })
+	if errors.Is(err, transfer.ErrStaleParts) {
+		return errors.Join(err, m.To.Abort(ctx, v.Key, up.ID))
+	} else if err != nil {
+		return err
 	}
-	if err = m.To.Complete(ctx, v.Key, upload, condition, parts); changed(err) {
-		return m.To.Abort(ctx, v.Key, upload)
+	if err = m.To.Complete(ctx, v.Key, up.ID, condition, up.Parts); changed(err) {
+		return m.To.Abort(ctx, v.Key, up.ID)
 	}
 	return err
 }
 
-// resume finds the unfinished upload of an earlier run, and its parts. Its first part is that of the object.
-func (i *Importer) resume(ctx context.Context, m *Move, v *s3client.Version, size int64) (string,
-	map[int]s3client.Part, error) {
+// resume returns an interrupted upload whose first part matches the source object, or nil if there is none.
+func (i *Importer) resume(ctx context.Context, m *Move, v *s3client.Version, size int64) (*transfer.Upload, error) {
 	uploads, err := m.To.Uploads(ctx, v.Key)
 	if i.Shared {
 		own, _ := i.uploads.Load(m.To.Name + "/" + v.Key)
 		uploads = slices.DeleteFunc(uploads, func(id string) bool { return id != own })
 	}
 	if err != nil || len(uploads) == 0 {
-		return "", nil, err
+		return nil, err
 	}
 	size = min(size, v.Size)
 	first, err := sum(ctx, m.job, m.From, v, 0, size)
 	if err != nil {
-		return "", nil, err
+		return nil, err
 	}
 	for _, id := range uploads {
-		sent := map[int]s3client.Part{}
-		for last := 0; ; {
-			page, err := m.To.Parts(ctx, v.Key, id, last)
-			if err != nil && !s3client.Absent(err) {
-				return "", nil, err
-			}
-			for _, p := range page {
-				sent[p.PartNumber], last = p, p.PartNumber
-			}
-			if len(page) == 0 || sent[1].ETag != first || sent[1].Size != size {
-				break
-			}
-		}
-		if sent[1].ETag == first && sent[1].Size == size {
-			return id, sent, nil
+		up, err := transfer.Resume(ctx, &m.To.Bucket, v.Key, id)
+		if err != nil || up != nil && up.Stored[1].ETag == first && up.Stored[1].Size == size {
+			return up, err
 		}
 	}
-	return "", nil, nil
-}
-
-// paced reads as fast as the import may.
-type paced struct {
-	ctx context.Context
-	job *job.Job
-	io.Reader
-}
-
-// Read implements io.Reader.
-func (p paced) Read(b []byte) (int, error) {
-	n, err := p.Reader.Read(b)
-	if wait := p.job.Pace(p.ctx, int64(n)); wait != nil {
-		return n, wait
-	}
-	return n, err
+	return nil, nil
 }

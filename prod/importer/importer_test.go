@@ -150,8 +150,8 @@ func TestUploadOfClient(t *testing.T) {
 	i.Shared = true
 	b := &Bucket{Bucket: s3client.Bucket{Env: i.env, HTTP: s.Client(), Endpoint: s.URL, Name: "b", Key: "k",
 		Secret: "s"}}
-	id, _, err := i.resume(t.Context(), &Move{From: b, To: b, job: i.job}, &versions("a", 0)[0], 1)
-	if id != "" || err != nil {
-		t.Errorf("upload %q, %v", id, err)
+	up, err := i.resume(t.Context(), &Move{From: b, To: b, job: i.job}, &versions("a", 0)[0], 1)
+	if up != nil || err != nil {
+		t.Errorf("upload %+v, %v", up, err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"granary/core/lib/job"
 	s3client "granary/core/s3/client"
+	"granary/core/s3/transfer"
 )
 
 const (
@@ -154,7 +155,7 @@ func sum(ctx context.Context, j *job.Job, s Source, v *s3client.Version, off, n 
 	h := md5.New()
 	err := s.Get(ctx, v, off, n, func(body io.Reader) error {
 		if j != nil {
-			body = paced{ctx, j, body}
+			body = transfer.Throttle(ctx, j, body)
 		}
 		_, err := io.Copy(h, body)
 		return err

@@ -6,10 +6,10 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
-	"io"
 	"net/http"
 
 	s3client "granary/core/s3/client"
+	"granary/core/s3/transfer"
 	"granary/core/store/object"
 )
 
@@ -94,36 +94,11 @@ func (c *copying) send(ctx context.Context, to *there, o *object.Object, h http.
 	if sum, err := hex.DecodeString(info.ETag); err == nil && len(sum) == md5.Size {
 		h.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum))
 	}
-	body, err := c.open(ctx, o, 0, info.Size)
+	body, err := o.Open(ctx, 0, info.Size)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
-	_, err = to.Put(ctx, to.to.Prefix+string(info.Key), h, body, info.Size)
+	_, err = to.Put(ctx, to.to.Prefix+string(info.Key), h, transfer.Throttle(ctx, c.w.job, body), info.Size)
 	return err
-}
-
-// open reads bytes of an object, as fast as the job may.
-func (c *copying) open(ctx context.Context, o *object.Object, off, n int64) (io.ReadCloser, error) {
-	r, err := o.Open(ctx, off, n)
-	if err != nil {
-		return nil, err
-	}
-	return paced{ReadCloser: r, c: c, ctx: ctx}, nil
-}
-
-// paced reads as fast as the job may.
-type paced struct {
-	io.ReadCloser
-	c   *copying
-	ctx context.Context
-}
-
-// Read implements io.Reader.
-func (p paced) Read(b []byte) (int, error) {
-	n, err := p.ReadCloser.Read(b)
-	if wait := p.c.w.job.Pace(p.ctx, int64(n)); wait != nil {
-		return n, wait
-	}
-	return n, err
 }

@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	s3client "granary/core/s3/client"
+	"granary/core/s3/transfer"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
@@ -23,8 +24,6 @@ type upload struct {
 	Version object.VersionID `cbor:"2,keyasint"` // that it copies
 	To      string           `cbor:"3,keyasint"` // see bucket.CopyTo.String
 }
-
-var errParts = errors.New("parts from before a restart cannot be compared: all are sent again")
 
 var (
 	prefixUpload = []byte("\x02copier/upload/")
@@ -40,31 +39,29 @@ func recordOf(b bucket.BucketID, k object.Key) []byte {
 func (c *copying) sendParts(ctx context.Context, to *there, o *object.Object, h http.Header) error {
 	info := o.Info()
 	key := to.to.Prefix + string(info.Key)
-	up, sent, err := c.resume(ctx, to, &info)
+	up, err := c.resume(ctx, to, &info)
 	if err == nil && up == nil {
-		up = &upload{Version: info.Version, To: to.to.String()}
+		up = &transfer.Upload{}
 		if up.ID, err = to.Create(ctx, key, h); err == nil {
-			err = c.remember(ctx, info.Key, up)
+			err = c.remember(ctx, info.Key, &upload{ID: up.ID, Version: info.Version, To: to.to.String()})
 		}
 	}
 	if err != nil {
 		return err
 	}
-	var parts []s3client.Part
-	off, resumed := int64(0), len(sent) > 0
+	var off int64
 	for _, p := range o.Parts() {
-		part, ok := sent[p.Number]
-		if !ok || part.Size != p.Size {
-			if part, err = c.sendPart(ctx, to, o, up.ID, p.Number, off, p.Size); err != nil {
-				return err
-			}
+		if err := up.AddPart(p.Number, p.Size, func() (s3client.Part, error) {
+			return c.sendPart(ctx, to, o, up.ID, p.Number, off, p.Size)
+		}); err != nil {
+			return err
 		}
-		parts, off = append(parts, part), off+p.Size
+		off += p.Size
 	}
-	if resumed && s3client.ETagOf(parts) != info.ETag {
-		return errors.Join(errParts, c.abort(ctx, to, info.Key, up))
+	if err := up.Verify(func() (string, error) { return info.ETag, nil }); err != nil {
+		return errors.Join(err, c.abort(ctx, to, info.Key, &upload{ID: up.ID, To: to.to.String()}))
 	}
-	if err := to.Complete(ctx, key, up.ID, nil, parts); err != nil {
+	if err := to.Complete(ctx, key, up.ID, nil, up.Parts); err != nil {
 		return err
 	}
 	return c.remember(ctx, info.Key, nil)
@@ -76,9 +73,9 @@ func (c *copying) sendPart(ctx context.Context, to *there, o *object.Object, id 
 	h := http.Header{}
 	if to.summed { // so the part is read twice
 		sum := md5.New()
-		body, err := c.open(ctx, o, off, size)
+		body, err := o.Open(ctx, off, size)
 		if err == nil {
-			_, err = io.Copy(sum, body)
+			_, err = io.Copy(sum, transfer.Throttle(ctx, c.w.job, body))
 			body.Close()
 		}
 		if err != nil {
@@ -86,19 +83,20 @@ func (c *copying) sendPart(ctx context.Context, to *there, o *object.Object, id 
 		}
 		h.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum.Sum(nil)))
 	}
-	body, err := c.open(ctx, o, off, size)
+	body, err := o.Open(ctx, off, size)
 	if err != nil {
 		return part, err
 	}
 	defer body.Close()
-	return to.PutPart(ctx, to.to.Prefix+string(o.Info().Key), id, n, h, body, size)
+	key := to.to.Prefix + string(o.Info().Key)
+	return to.PutPart(ctx, key, id, n, h, transfer.Throttle(ctx, c.w.job, body), size)
 }
 
-// resume returns the upload of a version that was begun, with its parts by number; nil: there is none. It
-// ends that of another version.
-func (c *copying) resume(ctx context.Context, to *there, info *object.Info) (up *upload,
-	sent map[int]s3client.Part, err error) {
-	err = c.w.KV.View(func(r kv.Reader) error {
+// resume returns the interrupted upload of an object version, or nil if there is none. It aborts an upload
+// that was started for another version or destination.
+func (c *copying) resume(ctx context.Context, to *there, info *object.Info) (*transfer.Upload, error) {
+	var up *upload
+	err := c.w.KV.View(func(r kv.Reader) error {
 		raw := r.Get(recordOf(c.id, info.Key))
 		if raw == nil {
 			return nil
@@ -108,24 +106,16 @@ func (c *copying) resume(ctx context.Context, to *there, info *object.Info) (up 
 		return err
 	})
 	if err != nil || up == nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if up.Version != info.Version || up.To != to.to.String() {
-		return nil, nil, c.abort(ctx, to, info.Key, up)
+		return nil, c.abort(ctx, to, info.Key, up)
 	}
-	sent = map[int]s3client.Part{}
-	for last := 0; ; {
-		page, err := to.Parts(ctx, to.to.Prefix+string(info.Key), up.ID, last)
-		if s3client.Absent(err) {
-			return nil, nil, c.remember(ctx, info.Key, nil)
-		}
-		if err != nil || len(page) == 0 {
-			return up, sent, err
-		}
-		for _, p := range page {
-			sent[p.PartNumber], last = p, p.PartNumber
-		}
+	resumed, err := transfer.Resume(ctx, &to.Bucket, to.to.Prefix+string(info.Key), up.ID)
+	if err == nil && resumed == nil {
+		err = c.remember(ctx, info.Key, nil)
 	}
+	return resumed, err
 }
 
 // abort ends an upload, and forgets it. The other side may have done so before.
