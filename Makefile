@@ -1,4 +1,4 @@
-# Targets named for intent; README.md says when to use which.
+# "make help" lists the targets, and CONTRIBUTING.md describes them in detail.
 SHELL := /bin/bash
 GO ?= go
 BIN := bin
@@ -12,19 +12,23 @@ PUBLISH := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) build -trimpath
 PACKAGE := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) run -trimpath ./prod/package
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
 
-.PHONY: run test check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients figures latency latency-real \
-	test-failpoints race crash fuzz release reproducible package check-package check-console console-speed
+.PHONY: help run test check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients figures latency \
+	latency-real test-failpoints race crash fuzz release reproducible package check-package check-console console-speed
 
-run: ## a store on this machine, S3 on 127.0.0.1:3900
+.DEFAULT_GOAL := help
+help: ## List the targets
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+run: ## Start a single-node store, with S3 on 127.0.0.1:3900
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(BIN)/granary server --dev
 
-# Simulations make much garbage and keep little. "make check" vets.
+# Simulations allocate heavily but retain little, so a high GOGC speeds them up. "make check" runs vet.
 test: export GOGC ?= 400
-test: ## all tests
+test: ## Run all Go tests
 	$(GO) test -vet=off -timeout 20m ./...
 
-check: ## formatting, merges, vet, determinism, staticcheck, and the list of long functions
+check: ## Run gofmt, vet, the determinism analyzer, staticcheck and the vulnerability scan
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "run gofmt -w on these"; exit 1; }
 	@! git grep -nE '^(<<<<<<<|>>>>>>>) ' || { echo "finish merging these"; exit 1; }
 	$(GO) vet ./...
@@ -34,7 +38,7 @@ check: ## formatting, merges, vet, determinism, staticcheck, and the list of lon
 	$(GO) run ./sim/tools/detlint -funcs
 	@$(MAKE) --no-print-directory vulnerabilities
 
-vulnerabilities: ## known ones whose code is in the program, by the public database or the one at GOVULNDB
+vulnerabilities: ## Scan the binary for known vulnerabilities (GOVULNDB selects the database)
 vulnerabilities: DB := $(addprefix -db ,$(GOVULNDB))
 vulnerabilities:
 	@$(GO) build -o $(BIN)/granary ./prod/cmd/granary
@@ -46,46 +50,46 @@ vulnerabilities:
 SIM := $(GO) run ./sim/cmd/sim -out $(BIN)/failures
 MAIL_SIM := $(GO) run ./sim/cmd/sim -mail -out $(BIN)/failures/mail
 
-sim: ## simulated clusters under faults, from a random seed on, or from FIRST
+sim: ## Simulate clusters under faults, from a random seed or from FIRST
 	$(SIM) -first $(FIRST) -seeds $(SEEDS) -shard $(SHARD)
 	$(MAIL_SIM) -first $(FIRST) -seeds $(MAIL_SEEDS) -shard $(SHARD)
 
-sim-fixed: ## the plans that once failed, and fixed seeds that must reach every rare state
+sim-fixed: ## Replay past failures, and the fixed seeds that must reach every rare state
 	$(SIM) -corpus sim/corpus -rare -list sim/seeds/store.txt
 	$(MAIL_SIM) -rare -list sim/seeds/mail.txt
 
-sim-cover: ## choose the seeds of sim-fixed again, from a new campaign
+sim-cover: ## Choose new seeds for sim-fixed
 	$(SIM) -rare -first $(FIRST) -seeds $(SEEDS) -cover sim/seeds/store.txt
 	$(MAIL_SIM) -rare -first $(FIRST) -seeds $(MAIL_SEEDS) -cover sim/seeds/mail.txt
 
-e2e: ## real processes, driven by real clients, with one being killed
+e2e: ## Test real processes with real clients while nodes are killed
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench e2e -granary $(BIN)/granary
 
 # TestQuestions runs in the simulator, one task at a time. TestK2VStory sends requests of the largest sizes,
 # which can miss their deadlines under the race detector; bench/race has K2V in its load instead.
-race: ## the race detector on the tests of prod, and on three nodes under a load with cancelled requests
+race: ## Run the race detector on the tests of prod and on three nodes under load
 	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
 	GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -timeout 20m -skip '^(TestQuestions|TestK2VStory)$$' ./prod/...
 	$(GO) run ./bench race -granary $(BIN)/granary-race
 
-mutants: ## protocol steps broken on purpose, each of which a test must notice
+mutants: ## Check that the tests detect deliberately broken protocol steps
 	$(GO) run ./sim/cmd/mutants
 
-clients: ## clients that people run, on three nodes of which one is killed, and the tests of other projects
+clients: ## Run third-party clients and test suites (ONLY selects some)
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan
 	$(GO) run ./bench clients -granary $(BIN)/granary -wan $(BIN)/wan $(if $(ONLY),-only $(ONLY))
 
-bench: ## throughput, CPU per operation and memory of real processes, and of the simulator
+bench: ## Measure throughput, CPU and memory of real processes and the simulator
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench load -granary $(BIN)/granary
 	$(GO) run ./bench k2v -granary $(BIN)/granary
 
-hostile: ## honest clients, and a restart, among 10,000 hostile connections
+hostile: ## Measure normal clients and a restart among 10,000 hostile connections
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench hostile -granary $(BIN)/granary
 
-latency-real: ## what requests take of real processes in three sites 100 ms apart; needs root
+latency-real: ## Measure the latency of real processes in three zones 100 ms apart (needs root)
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
 	$(GO) build -o $(BIN)/latency-real ./experiments/latency/real
@@ -94,7 +98,7 @@ latency-real: ## what requests take of real processes in three sites 100 ms apar
 		-granary $(BIN)/granary -wan $(BIN)/wan $(FLAGS) || status=$$?; \
 		$(BIN)/plots experiments/latency && exit $$status
 
-figures: ## run the experiments and draw their figures
+figures: ## Run the experiments and render their figures
 	$(GO) run ./experiments/quorum
 	$(GO) run ./experiments/placement
 	$(GO) run ./experiments/availability
@@ -106,20 +110,20 @@ figures: ## run the experiments and draw their figures
 	$(GO) run -tags mutants -overlay $(BIN)/_mutants/overlay.json ./experiments/rebalance
 	$(GO) run ./plots/cmd/plots experiments
 
-latency: ## how long S3 requests take on three far sites, in the simulator
+latency: ## Measure S3 latency between three distant zones in the simulator
 	$(GO) run ./experiments/latency
 	$(GO) run ./plots/cmd/plots experiments/latency
 
-test-failpoints: ## crashes between the durable steps of the real stores
+test-failpoints: ## Test crashes between the durable steps of the real stores
 	$(GO) test -tags failpoints ./prod/bolt ./prod/diskfs ./prod/tcp ./prod/daemon
 
-crash: ## kill real processes N times at random and at named points, stop one, fill a disk, drop packets
+crash: ## Kill real processes N times, freeze one, fill a disk and drop packets
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
 	$(GO) build -tags failpoints -o $(BIN)/granary-failpoints ./prod/cmd/granary
 	$(GO) run ./bench crash -granary $(BIN)/granary-failpoints -wan $(BIN)/wan -kills $(KILLS) \
 		$(if $(ONLY),-only $(ONLY))
 
-package: ## the program as it is published, and as a Debian package, for the processors in ARCHS
+package: ## Build release binaries and Debian packages for ARCHS
 	rm -rf $(BIN)/release
 	set -e; for arch in $(ARCHS); do \
 		GOOS=linux GOARCH=$$arch $(PUBLISH) -o $(BIN)/release/granary-$$arch ./prod/cmd/granary; done
@@ -128,26 +132,26 @@ package: ## the program as it is published, and as a Debian package, for the pro
 $(BIN)/browser/node_modules: bench/console/package.json bench/console/package-lock.json
 	mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
 
-check-console: $(BIN)/browser/node_modules ## the console in Chromium, with axe and screenshots
+check-console: $(BIN)/browser/node_modules ## Test the console in Chromium, with accessibility checks and screenshots
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench
 	node bench/console/check.js $(ONLY)
 
-console-speed: $(BIN)/browser/node_modules ## its pages with 100 simulated nodes and 10,000 buckets
+console-speed: $(BIN)/browser/node_modules ## Time the console with 100 simulated nodes and 10,000 buckets
 	$(GO) build -o $(BIN)/ ./bench
 	node bench/console/speed.js
 
 check-package: $(BIN)/browser/node_modules
-check-package: ## run the commands of docs/installing.md on machines that are made for it; needs root
+check-package: ## Run the installation guide on disposable machines (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=$$($(GO) env GOARCH)
 	prod/package/check.sh
 
-release: package ## what is published: programs, packages, the lists of their modules, and checksums
+release: package ## Build binaries, packages, bills of materials and checksums
 	set -e; for program in $(PROGRAMS); do \
 		GOFLAGS= $(GO) run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std \
 			-noserial -notimestamp -output $$program.cdx.json $$program; done
 	cd $(BIN)/release && sha256sum * | tee SHA256SUMS
 
-reproducible: ## two builds of the last commit are equal: in different folders, one without a build cache
+reproducible: ## Check that two independent builds of the last commit are identical
 	@set -e; tmp=$$(mktemp -d); trap "rm -rf $$tmp" EXIT; \
 	git clone -q . $$tmp/a; git clone -q . $$tmp/another/folder; \
 	(cd $$tmp/a && $(PUBLISH) -o $$tmp/1/granary ./prod/cmd/granary && $(PACKAGE) $$tmp/1/granary); \
@@ -155,6 +159,6 @@ reproducible: ## two builds of the last commit are equal: in different folders, 
 		$(PUBLISH) -o $$tmp/2/granary ./prod/cmd/granary && $(PACKAGE) $$tmp/2/granary); \
 	diff -r $$tmp/1 $$tmp/2; cd $$tmp/1; sha256sum *
 
-fuzz: ## every fuzz target until it has had its time, those with the least first
+fuzz: ## Run the fuzz targets until each has used its time budget (ONLY selects some)
 	$(GO) build -o $(BIN)/fuzz ./sim/tools/fuzz
 	$(BIN)/fuzz $(if $(ONLY),-only $(ONLY))
