@@ -10,7 +10,7 @@ import (
 )
 
 // page has a table of clients, and one of suites.
-const page = "docs/applications.md"
+const page = "docs/reference/clients.md"
 
 // record replaces the row of a table whose first cell is label.
 func record(file, label string, cells []string) error {

@@ -121,8 +121,8 @@ func (o Options) fullDisk(ctx context.Context, c *cluster.Cluster, folder string
 	return o.wayOut(ctx, c.Nodes[0], client, large)
 }
 
-// wayOut frees space on a full disk as docs/operating.md says: it deletes objects, and has their space freed
-// now. Then writes must work again.
+// wayOut recovers from a full disk as docs/how-to/disk-space.md describes: it deletes objects and reclaims
+// their space immediately. Writes must then succeed again.
 func (o Options) wayOut(ctx context.Context, n *cluster.Node, client *minio.Core, large int) error {
 	for i := range large {
 		key := fmt.Sprint("large/", i)

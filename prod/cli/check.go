@@ -48,7 +48,7 @@ func (c checkCmd) Run(a *app) error {
 	}
 	err = a.print(r, func() { a.checked(found, c.Blocks) })
 	if err == nil && r.Faulty > 0 {
-		err = fmt.Errorf("%s in %s: see docs/operating.md, Check", plural(int(r.Faulty), "error"),
+		err = fmt.Errorf("%s in %s: see docs/how-to/verify.md", plural(int(r.Faulty), "error"),
 			loaded.Config.Data.Folder)
 	}
 	return err

@@ -18,14 +18,14 @@ var (
 	incomplete = regexp.MustCompile(`^expected |^missing flags|must be one of`)
 )
 
-// TestPages: the command line understands each command in the documentation.
+// TestPages checks that every granary command in the documentation parses.
 func TestPages(t *testing.T) {
-	pages, err := filepath.Glob("../../docs/*.md")
+	pages, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	seen := map[string]bool{}
-	for _, path := range append(pages, "../../README.md", "../../SECURITY.md") {
+	for _, path := range append(pages, "../../README.md", "../../SECURITY.md", "../../CONTRIBUTING.md") {
 		page, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -50,9 +50,9 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// TestPolicies: the policies in docs/access.md are valid.
+// TestPolicies checks that the policies in docs/how-to/access-control.md are valid.
 func TestPolicies(t *testing.T) {
-	page, err := os.ReadFile("../../docs/access.md")
+	page, err := os.ReadFile("../../docs/how-to/access-control.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -137,7 +137,7 @@ func (c objectRestoreCmd) Run(a *app) error {
 		}
 	})
 	if err == nil && len(done.Failed) > 0 {
-		err = fmt.Errorf("%s not restored: see docs/operating.md, Versions",
+		err = fmt.Errorf("%s not restored: see docs/how-to/versioning.md",
 			plural(len(done.Failed), "object"))
 	}
 	return err

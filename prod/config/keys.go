@@ -33,19 +33,19 @@ const envPrefix = "GRANARY_"
 var sections = []struct{ name, doc string }{
 	{"node", "This node, as it presents itself to a cluster."},
 	{"data", "Where data lies."},
-	{"encryption", "Encryption of all that this node stores; see docs/operating.md, Encryption at rest."},
+	{"encryption", "Encryption at rest; see docs/how-to/encryption-at-rest.md."},
 	{"peers", "How the other nodes reach this one."},
 	{"s3", "The S3 endpoint."},
 	{"k2v", "The K2V endpoint. Region, certificate, timeouts and connections are those of [s3]."},
-	{"web", "Web sites, see docs/web.md. Timeouts and connections are those of [s3]."},
-	{"acme", "The ACME authority of certificates that are not files; see docs/web.md."},
+	{"web", "Static website hosting; see docs/how-to/website.md. Timeouts and connection limits come from [s3]."},
+	{"acme", "The ACME authority for automatic certificates; see docs/how-to/website.md."},
 	{"admin", "The admin API. The CLI uses the socket admin.sock in the data folder, which is always there."},
 	{"metadata", "The metadata store."},
 	{"reclaim", "When the space of replaced, deleted and abandoned data is freed."},
 	{"log", "The log, on standard error."},
 	{"audit", "A line of JSON about each request of a client or an operator."},
 	{"dev", "Settings for tests, which only granary server --dev accepts."},
-	{"mail", "Mail, see docs/mail.md. Each listener takes as many connections as that of [s3]."},
+	{"mail", "The mail server; see docs/how-to/mail.md. Each listener has the connection limit of [s3]."},
 }
 
 // keys returns the table of all keys, whose targets point into c.

@@ -80,10 +80,10 @@ func TestAudit(t *testing.T) {
 		t.Errorf("(-want +got)\n%s", diff)
 	}
 	if banned != 1 {
-		t.Errorf("the filter of docs/operating.md finds %d lines, want 1", banned)
+		t.Errorf("the filter of docs/how-to/audit-log.md finds %d lines, want 1", banned)
 	}
 }
 
-// wrongKey is the filter for fail2ban in docs/operating.md, with an address for <HOST>.
+// wrongKey is the filter for fail2ban in docs/how-to/audit-log.md, with an address for <HOST>.
 var wrongKey = regexp.MustCompile(
 	`"from":"\[?127\.0\.0\.1\]?:\d+","key":"[^"]+","verified":false,.*"status":403`)

@@ -120,7 +120,7 @@ func (f *folder) makeKey(master *encryption.Key) error {
 	if _, err := os.Lstat(f.file(metadataName)); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w: the data folder %s has data and no file %s, so it is not encrypted: start "+
 			"without encryption.key_file, or with an empty folder that the other nodes fill: see "+
-			"docs/operating.md, Encryption at rest", ErrKey, f.path, dataKeyName)
+			"docs/how-to/encryption-at-rest.md", ErrKey, f.path, dataKeyName)
 	}
 	secret := make([]byte, encryption.SecretSize)
 	rand.Read(secret)

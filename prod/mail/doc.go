@@ -1,5 +1,5 @@
 // Package mail puts the mail of core/mail on the network: IMAP, LMTP and submission, with TLS and real
-// cryptography. docs/mail.md describes it for operators.
+// cryptography. See docs/how-to/mail.md.
 //
 // A [Server] serves listeners over a store. The store needs a [Vault], and on a node a [Gateway], which takes
 // its requests to the node's endpoints. [Import] copies an account of another IMAP server.

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# Runs the commands of docs/installing.md, and looks whether they did what the page says. Each machine of the page is a
-# systemd in namespaces of its own, over a copy of this system's files that is never written back. Needs root, Chromium,
-# and what make check-package puts into bin. With Postfix and swaks it also runs commands of docs/mail.md; ONLY=mail runs
-# nothing else.
+# Runs the commands of docs/how-to/install.md and checks their effects. Each machine is a systemd in its own namespaces,
+# on a disposable overlay of this system's files. Needs root, Chromium, and the files that make check-package builds. If
+# Postfix and swaks are installed, it also runs the commands of docs/how-to/mail.md; ONLY=mail runs only those.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 cgroups=/sys/fs/cgroup
@@ -76,7 +75,7 @@ on() {
 # block SECTION N [PAGE] prints the Nth block of commands in a section of a page.
 block() {
 	awk -v section="## $1" -v n="$2" '/^## / { here = $0 == section } /^```$/ { on = 0 }
-		here && on && i == n; /^```sh$/ { on = 1; i += here }' "docs/${3:-installing}.md" | grep .
+		here && on && i == n; /^```sh$/ { on = 1; i += here }' "docs/how-to/${3:-install}.md" | grep .
 }
 
 # browse NAME SECTION COMMANDS SECONDS opens the last link that was printed in Chromium, in a machine's network, and
@@ -89,7 +88,7 @@ browse() {
 	((commands <= $3 && SECONDS < $4)) || { echo "want at most $3 commands, and less than $4 s"; exit 1; }
 }
 
-# mail runs the commands of docs/mail.md, with a certificate of its own in place of Let's Encrypt's.
+# mail runs the commands of docs/how-to/mail.md, with a certificate of its own in place of Let's Encrypt's.
 mail() {
 	boot post 10.9.0.8
 	local tools='
@@ -103,11 +102,11 @@ mail() {
 		echo "10.9.0.8 mail.example.org" >>/etc/hosts
 		openssl req -x509 -newkey ed25519 -nodes -subj /CN=mail.example.org -out /etc/cert -keyout /etc/key 2>/dev/null
 		chmod 644 /etc/cert'
-	on post "$(block 'A mailbox in five minutes' 1 mail | sed '/^\[web/,/^email/d
+	on post "$(block 'Set up a mailbox' 1 mail | sed '/^\[web/,/^email/d
 		/^sudo apt/a chown granary /etc/key
 		s|^tls_cert.*|tls_cert = "/etc/cert"\ntls_key = "/etc/key"|')"
-	on post "$(block 'A mailbox in five minutes' 2 mail)" <<<secret
-	on post "$(block 'Postfix in front' 1 mail | sed '/^sudo apt/d')"
+	on post "$(block 'Set up a mailbox' 2 mail)" <<<secret
+	on post "$(block 'Connect Postfix' 1 mail | sed '/^sudo apt/d')"
 	on post "$tools"'
 		from_outside alice@example.org first; await has first
 		{ from_outside nobody@example.org none || true; } | grep " 550 "
@@ -119,7 +118,7 @@ mail() {
 		await granary status --data /tmp/alone >/dev/null
 		from_outside alice@example.org later; await logged "status=deferred.* 451 "
 		kill $!; wait; systemctl start granary; postqueue -f; await has later'
-	on post "$(block 'Postfix in front' 2 mail)"
+	on post "$(block 'Connect Postfix' 2 mail)"
 	on post "$tools"'from_outside alice@example.org socket; await has socket; logged "/run/granary/lmtp.*status=sent"'
 }
 

@@ -111,10 +111,10 @@ func content(program string) (list []file, err error) {
 	own("usr/share/doc/granary/examples/alerts.yaml", "monitoring/alerts.yaml")
 	own("usr/share/doc/granary/examples/dashboard.json", "monitoring/dashboard.json")
 	read("usr/share/doc/granary/copyright", "LICENSE", 0o644)
-	pages, failed := filepath.Glob("docs/*.md")
+	pages, failed := filepath.Glob("docs/*/*.md")
 	err = errors.Join(err, failed)
-	for _, page := range pages {
-		read("usr/share/doc/granary/"+filepath.Base(page), page, 0o644)
+	for _, page := range append(pages, "docs/README.md") {
+		read("usr/share/doc/granary/"+strings.TrimPrefix(page, "docs/"), page, 0o644)
 	}
 	manual, failed := compress([]byte(cli.Manual()))
 	add("usr/share/man/man1/granary.1.gz", 0o644, manual, failed)

@@ -47,6 +47,7 @@ func TestPackage(t *testing.T) {
 		{"--field", "Version: 1.2.3~rc1"},
 		{"--contents", "-rwxr-xr-x 0/0               3 2027-01-15"},
 		{"--contents", "./usr/share/granary/granary.toml"},
+		{"--contents", "./usr/share/doc/granary/how-to/install.md"},
 		{"--info", "postinst"},
 	} {
 		out, err := exec.Command("dpkg-deb", c.what, path).CombinedOutput()
@@ -81,7 +82,7 @@ func TestConfiguration(t *testing.T) {
 	}
 }
 
-// The table of metrics in docs/operating.md has rows, and those have names with labels.
+// These patterns match the metric names and labels in the documentation, the alerts and the dashboard.
 var (
 	metricRow = regexp.MustCompile("(?m)^\\| (`[a-z0-9_]+[`{].*?) \\| ")
 	metric    = regexp.MustCompile("`([a-z0-9_]+)(?:{([a-z,]+)})?`")
@@ -91,14 +92,12 @@ var (
 
 // TestMetrics: the documented metrics are in the code, and alerts and dashboard use documented ones.
 func TestMetrics(t *testing.T) {
-	page, err := os.ReadFile("../../docs/operating.md")
+	page, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, _ := strings.Cut(string(page), "\n| metric (all begin with `granary_`)")
-	table, _, _ = strings.Cut(table, "\n\n")
 	labels := map[string][]string{}
-	for _, row := range metricRow.FindAllStringSubmatch(table, -1) {
+	for _, row := range metricRow.FindAllStringSubmatch(string(page), -1) {
 		for _, m := range metric.FindAllStringSubmatch(row[1], -1) {
 			labels[m[1]] = strings.Split(m[2], ",")
 		}
@@ -106,11 +105,11 @@ func TestMetrics(t *testing.T) {
 	source := sourceOf(t, "../../core") + sourceOf(t, "../../prod")
 	for name := range labels {
 		if !strings.Contains(source, `"`+name+`"`) {
-			t.Errorf("docs/operating.md has the metric %s, which is not in the code", name)
+			t.Errorf("docs/reference/metrics.md has the metric %s, which is not in the code", name)
 		}
 	}
 	if len(labels) < 60 {
-		t.Errorf("%d metrics in docs/operating.md", len(labels))
+		t.Errorf("%d metrics in docs/reference/metrics.md", len(labels))
 	}
 	for _, path := range []string{"monitoring/alerts.yaml", "monitoring/dashboard.json"} {
 		text, err := files.ReadFile(path)
@@ -121,7 +120,7 @@ func TestMetrics(t *testing.T) {
 			name := strings.TrimSuffix(m[1], "_bucket")
 			have, ok := labels[name]
 			if !ok {
-				t.Errorf("%s uses the metric %s, which is not in docs/operating.md", path, name)
+				t.Errorf("%s uses the metric %s, which is not in docs/reference/metrics.md", path, name)
 			}
 			for _, l := range label.FindAllStringSubmatch(m[2], -1) {
 				if l[1] != "instance" && !slices.Contains(have, l[1]) {

@@ -127,7 +127,8 @@ func route(method string, r *request) (*operation, error) {
 	case !item && method == http.MethodPost:
 		return opInsertBatch, nil
 	}
-	return nil, refuse("MethodNotAllowed", "K2V has no %.20s of this path and query; see docs/k2v.md", method)
+	return nil, refuse("MethodNotAllowed",
+		"K2V does not support %.20s for this path and query; see docs/reference/k2v.md", method)
 }
 
 // body is the body of a request, of which a limited number of bytes is read.
@@ -206,7 +207,7 @@ func malformed(err error) error {
 	case err == nil || explained(err):
 		return err
 	case errors.As(err, &wrong) && wrong.Field == "":
-		return badRequest("body: a %s is not what the request takes; see docs/k2v.md", wrong.Value)
+		return badRequest("body: unexpected %s; see docs/reference/k2v.md", wrong.Value)
 	case errors.As(err, &wrong):
 		return badRequest("body: %s: a %s is not what it takes", wrong.Field, wrong.Value)
 	}
@@ -247,7 +248,7 @@ func elements[T any](c *call, of string, f func(v T) error) error {
 	if start, err := d.Token(); err != nil {
 		return malformed(err)
 	} else if start != json.Delim('[') {
-		return badRequest("body: the request takes a list; see docs/k2v.md")
+		return badRequest("body: expected a list; see docs/reference/k2v.md")
 	}
 	for i := 0; d.More(); i++ {
 		if i == k2v.BatchMax {

@@ -9,7 +9,7 @@ import (
 )
 
 func TestCompatibilityPage(t *testing.T) {
-	golden.Check(t, "../../../docs/s3-compatibility.md", compatibilityPage())
+	golden.Check(t, "../../../docs/reference/s3-compatibility.md", compatibilityPage())
 }
 
 // checkAction checks that policies can say something about an operation.

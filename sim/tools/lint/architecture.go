@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// shownParts are the folders whose packages docs/ARCHITECTURE.md lists, in order.
+// shownParts are the folders whose packages docs/internals/architecture.md lists, in order.
 var shownParts = []string{"core", "prod", "sim"}
 
 // Rooms returns the packages of the tree as a Markdown table, without subpackages, each with the first clause
@@ -38,7 +38,7 @@ func (l *Lattice) Rooms(files []*File) string {
 	})
 	text := "| package | what it does |\n|---|---|\n"
 	for _, dir := range rooms {
-		text += fmt.Sprintf("| [%s](../%s) | %s |\n", dir, dir, docs[dir])
+		text += fmt.Sprintf("| [%s](../../%s) | %s |\n", dir, dir, docs[dir])
 	}
 	return text
 }

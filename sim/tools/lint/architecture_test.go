@@ -9,14 +9,14 @@ import (
 	"granary/core/lib/golden"
 )
 
-// TestArchitecture compares the tables of packages and of calls in docs/ARCHITECTURE.md with the code.
+// TestArchitecture compares the tables of packages and of calls in docs/internals/architecture.md with the code.
 func TestArchitecture(t *testing.T) {
 	files := filesOf(t)
 	calls, faults := Calls(files)
 	for _, fault := range faults {
 		t.Error(fault)
 	}
-	path := rootOf(t) + "/docs/ARCHITECTURE.md"
+	path := rootOf(t) + "/docs/internals/architecture.md"
 	doc, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
