@@ -12,20 +12,17 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
-	"granary/core/lib/hlc"
-	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
-	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
-	"granary/netsim"
 	"granary/sim/disk"
 	simnet "granary/sim/net"
 	"granary/sim/sched"
+	"granary/sim/testcluster"
 )
 
 // roundTrip is the round trip between any two nodes of a cluster.
@@ -33,12 +30,8 @@ const roundTrip = 20 * time.Millisecond
 
 // testCluster has nodes that are all replicas of every block.
 type testCluster struct {
-	t     testing.TB
-	s     *sched.Sched
-	model *netsim.Model
-	net   *simnet.Net
+	*testcluster.Cluster
 	nodes []*testNode
-	view  migration.View
 	// commit is how long commits take, of nodes that boot from now on.
 	commit time.Duration
 	// markers says when deleted references go, of nodes that boot from now on.
@@ -47,11 +40,8 @@ type testCluster struct {
 
 // testNode is a machine of a cluster and the block store that runs on it.
 type testNode struct {
+	*testcluster.Host
 	c     *testCluster
-	name  string
-	ident rpc.Identity
-	id    rt.NodeID
-	addr  string
 	kv    *memkv.Image
 	disk  *disk.Image
 	more  []*disk.Image // further disks, of nodes that boot from now on
@@ -60,140 +50,73 @@ type testNode struct {
 	// stale is the outdated view of the node, until it learns the new layout; nil: the cluster's.
 	stale *migration.View
 
-	env   *sched.Env
 	local *memkv.Store
 	store *block.Store
 	rows  *table.Tables
-	jobs  *job.Registry
 }
 
-// topologyOf is a node's Topology.
-type topologyOf struct{ n *testNode }
-
-func (o topologyOf) EachView(f func(first, last layout.Prefix, v migration.View)) {
-	f(0, 0xffff, o.n.c.view)
+// topologyOf returns a node's stale view, if it has one, until the node learns the new layout.
+type topologyOf struct {
+	testcluster.Topology
+	n *testNode
 }
-func (o topologyOf) View(layout.Prefix) (migration.View, error) {
+
+func (o topologyOf) View(p layout.Prefix) (migration.View, error) {
 	if o.n.stale != nil {
 		return *o.n.stale, nil
 	}
-	return o.n.c.view, nil
+	return o.Topology.View(p)
 }
-func (o topologyOf) GlobalView() (migration.View, error)    { return o.n.c.view, nil }
-func (o topologyOf) HedgeDelay([]rt.NodeID) time.Duration   { return 3 * roundTrip }
 func (o topologyOf) Learn(context.Context, rt.NodeID) error { o.n.stale = nil; return nil }
-func (o topologyOf) Holders() []rt.NodeID {
-	var ids []rt.NodeID
-	for _, n := range o.n.c.nodes {
-		ids = append(ids, n.id)
-	}
-	return ids
-}
-func (o topologyOf) SameZone(id rt.NodeID) bool   { return id == o.n.id }
-func (o topologyOf) Describe(id rt.NodeID) string { return id.Short() }
-func (o topologyOf) Nearest(ids []rt.NodeID) []rt.NodeID {
-	ids = slices.Clone(ids)
-	if i := slices.Index(ids, o.n.id); i > 0 {
-		ids[0], ids[i] = ids[i], ids[0]
-	}
-	return ids
-}
 
 // newTestCluster starts n nodes; the mutants are on in all of them.
 func newTestCluster(t testing.TB, n int, o sched.Options) *testCluster {
 	t.Helper()
-	topo := netsim.Regular("town", n, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{})
-	model, err := netsim.NewModel(topo)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &testCluster{t: t, model: model, s: sched.New(o)}
-	t.Cleanup(c.s.Stop)
-	if c.net, err = simnet.New(c.s, model, simnet.DefaultOptions()); err != nil {
-		t.Fatal(err)
-	}
-	var ids []rt.NodeID
-	for _, spec := range topo.Nodes {
-		h := &testNode{c: c, name: spec.Name, kv: memkv.NewImage(), disk: disk.NewImage()}
-		copy(h.ident.Seed[:], h.name)
-		h.id = simnet.PeerOf(h.ident)
-		ids = append(ids, h.id)
+	c := &testCluster{
+		Cluster: testcluster.New(t, testcluster.Flat(n, roundTrip), roundTrip, o, simnet.DefaultOptions())}
+	for _, host := range c.Hosts {
+		h := &testNode{Host: host, c: c, kv: memkv.NewImage(), disk: disk.NewImage()}
 		c.nodes = append(c.nodes, h)
-	}
-	c.view = migration.View{Layout: 1, Live: []layout.Set{layout.Majority(1, ids)}}
-	for _, h := range c.nodes {
 		h.boot()
 	}
-	c.run(time.Second)
+	c.Run(time.Second)
 	return c
 }
 
 // boot starts the node on what its machine holds.
-func (h *testNode) boot() {
-	t := h.c.t
-	t.Helper()
-	h.env = h.c.s.NewEnv(h.id, h.name)
-	tr, err := h.c.net.NewTransport(h.env, h.name, h.ident)
-	if err != nil {
-		t.Fatal(err)
-	}
-	h.addr = tr.Addr()
-	tr.Admit(func(rt.NodeID) bool { return true })
-	ready := false
-	h.env.Go("boot", func() { h.compose(tr); ready = true })
-	if err := h.c.s.RunUntil(time.Minute, func() bool { return ready }); err != nil {
-		t.Fatal(err)
-	}
-}
+func (h *testNode) boot() { h.Boot(h.compose) }
 
-func (h *testNode) compose(tr rpc.Transport) {
+func (h *testNode) compose() {
 	d, err := h.openDisks()
 	if err != nil {
 		panic(err)
 	}
-	h.local = memkv.Open(h.env, h.kv, memkv.Options{
+	h.local = memkv.Open(h.Env, h.kv, memkv.Options{
 		Latency: func(int, int64) time.Duration { return h.c.commit }})
-	clock := hlc.New(h.env, 0, func(context.Context, hlc.Stamp) error { return nil })
-	cfg := rpc.DefaultConfig()
-	cfg.Clock = clock
-	ep := rpc.New(h.env, tr, cfg)
-	ep.SetHooks(rpc.Hooks{Route: func(p rt.NodeID) (rpc.Route, bool) {
-		for _, m := range h.c.nodes {
-			if m.id == p {
-				return rpc.Route{Addr: m.addr}, true
-			}
-		}
-		return rpc.Route{}, false
-	}})
-	group := rt.NewGroup(h.env, h.env.Background())
-	reg := &replica.Registry{}
-	rows := block.RegisterTables(reg)
-	engine := quorum.New(h.env, group)
-	h.jobs = job.NewRegistry(h.env)
-	tables := table.New(table.Config{Env: h.env, Store: h.local, Clock: clock, Topology: topologyOf{h},
-		Quorum: engine, Endpoint: ep, Registry: reg, Group: group, Jobs: h.jobs,
-		GC: h.c.gc})
-	h.rows = tables
-	h.store = block.New(block.Config{Env: h.env, KV: h.local, Clock: clock, Disk: d, Tables: tables,
-		Rows: rows, Topology: topologyOf{h}, Quorum: engine, Endpoint: ep, Group: group, Jobs: h.jobs,
+	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: h.Host}, h}
+	refs := block.RegisterTables(reg)
+	h.rows = table.New(table.Config{Env: h.Env, Store: h.local, Clock: h.Clock, Topology: topology,
+		Quorum: h.Quorum, Endpoint: h.Endpoint, Registry: reg, Group: h.Group, Jobs: h.Jobs, GC: h.c.gc})
+	h.store = block.New(block.Config{Env: h.Env, KV: h.local, Clock: h.Clock, Disk: d, Tables: h.rows,
+		Rows: refs, Topology: topology, Quorum: h.Quorum, Endpoint: h.Endpoint, Group: h.Group, Jobs: h.Jobs,
 		Spool: h.disk.Spool})
 	if err := h.store.Prepare(); err != nil {
 		panic(err)
 	}
-	ep.Start()
-	tables.Start()
+	h.Endpoint.Start()
+	h.rows.Start()
 	h.store.Start()
 }
 
 // openDisks opens the disk of the machine, or all of them as one.
 func (h *testNode) openDisks() (block.Disk, error) {
 	if len(h.more) == 0 {
-		return disk.Open(h.env, h.disk)
+		return disk.Open(h.Env, h.disk)
 	}
 	var parts []block.Part
 	for i, image := range append([]*disk.Image{h.disk}, h.more...) {
 		p := block.Part{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: 1 << 40}
-		if d, err := disk.Open(h.env, image); err != nil {
+		if d, err := disk.Open(h.Env, image); err != nil {
 			p.Failed = err
 		} else {
 			p.Disk = d
@@ -203,49 +126,30 @@ func (h *testNode) openDisks() (block.Disk, error) {
 		}
 		parts = append(parts, p)
 	}
-	return array.New(h.env, parts)
+	return array.New(h.Env, parts)
 }
 
 // crash cuts the node's power.
 func (h *testNode) crash() {
-	h.c.t.Helper()
-	done := false
-	h.c.s.After(0, func() {
-		h.env.Kill()
+	h.Crash(func() {
 		for _, image := range append([]*disk.Image{h.disk}, h.more...) {
-			image.PowerCut(h.c.s.Rand("power"))
+			image.PowerCut(h.c.Sched.Rand("power"))
 		}
-		done = true
 	})
-	if err := h.c.s.RunUntil(time.Minute, func() bool { return done }); err != nil {
-		h.c.t.Fatal(err)
-	}
-}
-
-func (c *testCluster) run(d time.Duration) {
-	c.t.Helper()
-	if err := c.s.Run(d); err != nil {
-		c.t.Fatal(err)
-	}
 }
 
 // do runs f as a task of a node to its end, and returns its error.
-func (h *testNode) do(f func(ctx context.Context, s *block.Store) error) error {
-	h.c.t.Helper()
-	done := false
-	var result error
-	h.env.Go("test", func() { result = f(h.env.Background(), h.store); done = true })
-	if err := h.c.s.RunUntil(time.Hour, func() bool { return done }); err != nil {
-		h.c.t.Fatal(err)
-	}
-	return result
+func (h *testNode) do(f func(ctx context.Context, s *block.Store) error) (err error) {
+	h.c.T.Helper()
+	h.Do(func(ctx context.Context) { err = f(ctx, h.store) })
+	return err
 }
 
 // must is do that expects no error.
 func (h *testNode) must(f func(ctx context.Context, s *block.Store) error) {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	if err := h.do(f); err != nil {
-		h.c.t.Fatal(err)
+		h.c.T.Fatal(err)
 	}
 }
 
@@ -276,7 +180,7 @@ func (h *testNode) release(owner byte, hashes ...block.Hash) error {
 
 // fence makes g the guard of the node's store.
 func (h *testNode) fence(g migration.Guard) {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	h.must(func(ctx context.Context, _ *block.Store) error {
 		return h.local.Update(ctx, func(w kv.Writer) error { g.Put(w); return nil })
 	})
@@ -284,7 +188,7 @@ func (h *testNode) fence(g migration.Guard) {
 
 // refers counts the live references to a block that the node holds.
 func (h *testNode) refers(hash block.Hash) (n int) {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	h.must(func(_ context.Context, s *block.Store) error {
 		refs, _, err := s.References(nil, 1000)
 		for _, r := range refs {
@@ -299,7 +203,7 @@ func (h *testNode) refers(hash block.Hash) (n int) {
 
 // known reports presence, whole that the file is there and verifies.
 func (h *testNode) known(hash block.Hash) (known bool) {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	h.must(func(_ context.Context, s *block.Store) (err error) {
 		known, err = s.Known(hash)
 		return err
@@ -319,21 +223,21 @@ func (h *testNode) whole(hash block.Hash) bool {
 
 // holds reports whether the node has a block: its presence and its file. One without the other is an error.
 func (h *testNode) holds(hash block.Hash) bool {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	known, whole := h.known(hash), h.whole(hash)
 	if known != whole {
-		h.c.t.Errorf("%s: block %v known: %v, whole on disk: %v", h.name, hash, known, whole)
+		h.c.T.Errorf("%s: block %v known: %v, whole on disk: %v", h.Name, hash, known, whole)
 	}
 	return known
 }
 
 // wantAll expects every node to hold the blocks and to miss none, with nothing left in any queue.
 func (c *testCluster) wantAll(blocks ...[]byte) {
-	c.t.Helper()
+	c.T.Helper()
 	for _, h := range c.nodes {
 		for _, b := range blocks {
 			if !h.holds(block.HashOf(b)) {
-				c.t.Errorf("%s lacks block %v", h.name, block.HashOf(b))
+				c.T.Errorf("%s lacks block %v", h.Name, block.HashOf(b))
 			}
 		}
 		h.wantMissing(0)
@@ -341,11 +245,11 @@ func (c *testCluster) wantAll(blocks ...[]byte) {
 }
 
 func (h *testNode) wantMissing(want int64) {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	h.must(func(_ context.Context, s *block.Store) error {
 		n, err := s.Missing(0, 0xffff)
 		if err == nil && (n != want || s.Backlog() != want) {
-			h.c.t.Errorf("%s misses %d blocks, by its own count %d, want %d", h.name, n, s.Backlog(), want)
+			h.c.T.Errorf("%s misses %d blocks, by its own count %d, want %d", h.Name, n, s.Backlog(), want)
 		}
 		return err
 	})
@@ -379,9 +283,9 @@ func TestResyncAfterAbsence(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.run(2 * block.RemoveDelay)
+		c.Run(2 * block.RemoveDelay)
 		late.boot()
-		c.run(2 * time.Minute)
+		c.Run(2 * time.Minute)
 		if mutant != "" {
 			if late.holds(block.HashOf(blocks[0])) {
 				t.Errorf("%s: the block came all the same", mutant)
@@ -392,11 +296,11 @@ func TestResyncAfterAbsence(t *testing.T) {
 		for _, h := range c.nodes {
 			for _, b := range gone {
 				if h.holds(block.HashOf(b)) {
-					t.Errorf("%s holds a block that nobody refers to", h.name)
+					t.Errorf("%s holds a block that nobody refers to", h.Name)
 				}
 			}
 		}
-		if s := late.jobs.Find(block.ResyncJob).State(); s.Done != s.Total || s.Done != 20 ||
+		if s := late.Jobs.Find(block.ResyncJob).State(); s.Done != s.Total || s.Done != 20 ||
 			s.Bytes < 100_000 || s.Error != "" {
 			t.Errorf("job %+v", s)
 		}
@@ -412,7 +316,7 @@ func TestResyncWaitsForACopy(t *testing.T) {
 	if err := a.put(data, 1); err != nil {
 		t.Fatal(err)
 	}
-	c.run(2 * time.Minute) // until nobody tries to send it any more
+	c.Run(2 * time.Minute) // until nobody tries to send it any more
 	late.boot()
 	// The reference comes, the block cannot: its holders lose the file before they are asked.
 	for _, h := range []*testNode{a, b} {
@@ -420,15 +324,15 @@ func TestResyncWaitsForACopy(t *testing.T) {
 			return s.DiskOf().Remove(ctx, block.HashOf(data))
 		})
 	}
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	late.wantMissing(1)
-	if s := late.jobs.Find(block.ResyncJob).State(); s.Error == "" || s.Done != 0 || s.Total != 1 {
+	if s := late.Jobs.Find(block.ResyncJob).State(); s.Error == "" || s.Done != 0 || s.Total != 1 {
 		t.Errorf("job %+v", s)
 	}
 	if err := b.put(data, 2); err != nil { // finds its copy damaged, and writes it again
 		t.Fatal(err)
 	}
-	c.run(2 * block.ResyncMax)
+	c.Run(2 * block.ResyncMax)
 	c.wantAll(data)
 }
 
@@ -453,7 +357,7 @@ func rareFirst(t *testing.T, mutant string) (first int) {
 			t.Fatal(err)
 		}
 	}
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	rare := map[block.Hash]bool{}
 	for _, b := range blocks[:40] { // two replicas forget them
 		h := block.HashOf(b)
@@ -465,8 +369,8 @@ func rareFirst(t *testing.T, mutant string) (first int) {
 		}
 	}
 	late.boot()
-	late.jobs.Find(block.ResyncJob).SetSpeed(10_000)
-	if err := c.s.RunUntil(time.Minute, func() bool { return len(late.disk.Files()) == 48 }); err != nil {
+	late.Jobs.Find(block.ResyncJob).SetSpeed(10_000)
+	if err := c.Sched.RunUntil(time.Minute, func() bool { return len(late.disk.Files()) == 48 }); err != nil {
 		t.Fatal(err)
 	}
 	for _, h := range late.disk.Files() {
@@ -474,8 +378,8 @@ func rareFirst(t *testing.T, mutant string) (first int) {
 			first++
 		}
 	}
-	late.jobs.Find(block.ResyncJob).SetSpeed(0)
-	c.run(time.Minute)
+	late.Jobs.Find(block.ResyncJob).SetSpeed(0)
+	c.Run(time.Minute)
 	late.wantMissing(0)
 	return first
 }
@@ -505,13 +409,13 @@ func TestRelease(t *testing.T) {
 	if err := a.put(blocks[0], 2); err != nil {
 		t.Fatal(err)
 	}
-	c.run(2 * block.RemoveDelay)
+	c.Run(2 * block.RemoveDelay)
 	for _, h := range c.nodes {
 		if files := h.disk.Files(); len(files) != 1 || files[0] != hashes[0] {
-			t.Errorf("%s: %d files", h.name, len(files))
+			t.Errorf("%s: %d files", h.Name, len(files))
 		}
-		if s := h.jobs.Find(block.RemovalJob).State(); s.Done != 5 || s.Total != 5 {
-			t.Errorf("%s: job %+v", h.name, s)
+		if s := h.Jobs.Find(block.RemovalJob).State(); s.Done != 5 || s.Total != 5 {
+			t.Errorf("%s: job %+v", h.Name, s)
 		}
 	}
 	c.wantAll(blocks[0])

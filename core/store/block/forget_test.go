@@ -29,7 +29,7 @@ func collectingCluster(t *testing.T, o sched.Options) *testCluster {
 
 // references counts the references that a node holds, deleted ones among them.
 func (h *testNode) references() (n int) {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	h.must(func(context.Context, *block.Store) error {
 		return inventory.Each(h.rows.Store, func(s inventory.Row) { n++ })
 	})
@@ -38,7 +38,7 @@ func (h *testNode) references() (n int) {
 
 // refRow is a reference as a node has it.
 func (h *testNode) refRow(hash block.Hash, owner byte) (row replica.Row) {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	h.must(func(_ context.Context, s *block.Store) (err error) {
 		row, err = s.RefRow(hash, block.Owner{owner})
 		return err
@@ -60,10 +60,10 @@ func TestReferencesGo(t *testing.T) {
 	late := a.refRow(h, 1)
 	gone := func(what string) {
 		t.Helper()
-		c.run(15 * time.Minute)
+		c.Run(15 * time.Minute)
 		for _, n := range c.nodes {
 			if refs, file := n.references(), n.holds(h); refs != 1 || file {
-				t.Errorf("%s: %s has %d references, and the block: %v", what, n.name, refs, file)
+				t.Errorf("%s: %s has %d references, and the block: %v", what, n.Name, refs, file)
 			}
 		}
 	}
@@ -74,7 +74,7 @@ func TestReferencesGo(t *testing.T) {
 		gone("released")
 	}
 	err := b.do(func(ctx context.Context, s *block.Store) error {
-		return s.Keep(ctx, h, data, late, c.view.Plan())
+		return s.Keep(ctx, h, data, late, c.View.Plan())
 	})
 	if !errors.Is(err, block.ErrReferenceDeleted) {
 		t.Errorf("a late block: %v", err)
@@ -92,7 +92,7 @@ func TestReferencesGo(t *testing.T) {
 	if err := b.put(data, 3); err != nil {
 		t.Fatal(err)
 	}
-	c.run(15 * time.Minute)
+	c.Run(15 * time.Minute)
 	c.wantAll(data, other)
 }
 
@@ -111,13 +111,13 @@ func TestStoryForgottenReferenceOfOldStore(t *testing.T) {
 		if err := a.release(1, h); err != nil {
 			t.Fatal(err)
 		}
-		c.run(15 * time.Minute)
+		c.Run(15 * time.Minute)
 		for _, n := range c.nodes {
 			n.fence(settled)
 		}
 		old.forgetGCStates()
 		old.must(func(ctx context.Context, s *block.Store) error {
-			return s.Keep(ctx, h, data, late, c.view.Plan())
+			return s.Keep(ctx, h, data, late, c.View.Plan())
 		})
 		if !old.holds(h) || old.refers(h) != 1 {
 			t.Fatal("no story: the old store does not have the block")
@@ -125,16 +125,16 @@ func TestStoryForgottenReferenceOfOldStore(t *testing.T) {
 		old.fence(migration.Guard{Newest: 1, ReadFence: 1, Replacement: true})
 		for _, n := range c.nodes[:2] {
 			old.must(func(ctx context.Context, _ *block.Store) error {
-				_, err := old.rows.TakeOver(ctx, n.id, []rowkey.Range{rowkey.Under(0, 0xffff)},
+				_, err := old.rows.TakeOver(ctx, n.ID, []rowkey.Range{rowkey.Under(0, 0xffff)},
 					migration.Source{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
 				return err
 			})
 		}
 		old.fence(settled)
-		c.run(15 * time.Minute)
+		c.Run(15 * time.Minute)
 		for _, n := range c.nodes {
 			if n.references() != 0 {
-				t.Errorf("%s has %d references", n.name, n.references())
+				t.Errorf("%s has %d references", n.Name, n.references())
 			}
 			if n.holds(h) {
 				bad++
@@ -148,7 +148,7 @@ var settled = migration.Guard{Newest: 1, ReadFence: 1, Since: 1, Synced: 1}
 
 // forgetGCStates removes the GC states of a node.
 func (h *testNode) forgetGCStates() {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	h.must(func(ctx context.Context, _ *block.Store) error {
 		return h.local.Update(ctx, func(w kv.Writer) error {
 			kv.DeleteRange(w, []byte("\x01table/gc/"), []byte("\x01table/gc0"))

@@ -20,23 +20,23 @@ func clusterWithLostBlock(t *testing.T, o sched.Options) (c *testCluster, data [
 	h := block.HashOf(data)
 	var ids []rt.NodeID
 	for _, n := range c.nodes[:3] {
-		ids = append(ids, n.id)
+		ids = append(ids, n.ID)
 	}
-	c.view = migration.View{Layout: 1, Live: []layout.Set{layout.Majority(1, ids)}}
+	c.View = migration.View{Layout: 1, Live: []layout.Set{layout.Majority(1, ids)}}
 	if err := c.nodes[0].put(data, 1); err != nil {
 		t.Fatal(err)
 	}
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	for _, n := range c.nodes[:3] {
 		n.must(func(ctx context.Context, s *block.Store) error { return s.DiskOf().Remove(ctx, h) })
 		n.must(func(_ context.Context, s *block.Store) error { s.ReportCorruption(h); return nil })
 	}
-	c.run(10 * time.Second)
+	c.Run(10 * time.Second)
 	for _, n := range c.nodes[:3] {
 		n.wantMissing(1)
 		if lost := n.lost(); len(lost) != 1 || lost[0].Hash != h || lost[0].MarkedLost ||
 			len(lost[0].Refs) != 1 || lost[0].Refs[0].Key != "key" {
-			t.Fatalf("%s lists %+v", n.name, lost)
+			t.Fatalf("%s lists %+v", n.Name, lost)
 		}
 	}
 	return c, data
@@ -44,7 +44,7 @@ func clusterWithLostBlock(t *testing.T, o sched.Options) (c *testCluster, data [
 
 // lost lists the lost blocks that the node knows.
 func (h *testNode) lost() (list []block.LostBlock) {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	h.must(func(_ context.Context, s *block.Store) (err error) {
 		list, err = s.Lost(block.Hash{})
 		return err
@@ -54,7 +54,7 @@ func (h *testNode) lost() (list []block.LostBlock) {
 
 // markLost marks a block lost, and returns why that was not done.
 func (h *testNode) markLost(hash block.Hash) (why error) {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	err := h.do(func(ctx context.Context, s *block.Store) error {
 		whys, err := s.MarkLost(ctx, []block.Hash{hash})
 		if err == nil {
@@ -67,7 +67,7 @@ func (h *testNode) markLost(hash block.Hash) (why error) {
 
 // missing counts the blocks that the node waits for.
 func (h *testNode) missing() (n int64) {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	h.must(func(_ context.Context, s *block.Store) (err error) {
 		n, err = s.Missing(0, 0xffff)
 		return err
@@ -97,30 +97,30 @@ func TestMarkLost(t *testing.T) {
 	if err := a.markLost(h); err != nil {
 		t.Fatal(err)
 	}
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	a.crash()
 	a.boot()
-	c.view.Live = append(c.view.Live, layout.Majority(1, []rt.NodeID{a.id, late.id, c.nodes[4].id}))
-	c.run(5 * time.Minute)
+	c.View.Live = append(c.View.Live, layout.Majority(1, []rt.NodeID{a.ID, late.ID, c.nodes[4].ID}))
+	c.Run(5 * time.Minute)
 	for _, n := range c.nodes {
 		if n.refers(h) != 1 {
-			t.Errorf("%s has %d references", n.name, n.refers(h))
+			t.Errorf("%s has %d references", n.Name, n.refers(h))
 		}
 		if lost := n.lost(); n.missing() != 0 || len(lost) != 1 || !lost[0].MarkedLost {
-			t.Errorf("%s waits for %d blocks, and lists %+v", n.name, n.missing(), lost)
+			t.Errorf("%s waits for %d blocks, and lists %+v", n.Name, n.missing(), lost)
 		}
 		if err := n.read(h); !errors.Is(err, block.ErrLost) {
-			t.Errorf("%s reads it: %v", n.name, err)
+			t.Errorf("%s reads it: %v", n.Name, err)
 		}
 	}
 	if err := a.put(data, 2); err != nil {
 		t.Fatal(err)
 	}
-	c.run(5 * time.Minute)
+	c.Run(5 * time.Minute)
 	c.wantAll(data)
 	for _, n := range c.nodes {
 		if lost := n.lost(); len(lost) != 0 {
-			t.Errorf("%s lists %+v", n.name, lost)
+			t.Errorf("%s lists %+v", n.Name, lost)
 		}
 	}
 }
@@ -135,7 +135,7 @@ func TestMarkLostNeedsEveryAnswer(t *testing.T) {
 	}
 	other.boot()
 	other.disk.Dead = true
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	if err := a.markLost(h); !errors.Is(err, block.ErrDisk) {
 		t.Errorf("with a disk out of use: %v", err)
 	}
@@ -176,22 +176,22 @@ func TestStoryMarkedLostAndFound(t *testing.T) {
 		if err := a.markLost(h); err != nil {
 			t.Fatal(err)
 		}
-		c.run(time.Minute)
+		c.Run(time.Minute)
 		for _, n := range []*testNode{a, c.nodes[2]} {
-			n.jobs.Find(block.ResyncJob).Pause()
+			n.Jobs.Find(block.ResyncJob).Pause()
 		}
 		b.must(func(ctx context.Context, s *block.Store) error {
 			err := s.DiskOf().Write(ctx, h, append(append([]byte(nil), data...), 0))
 			s.StartScrub()
 			return err
 		})
-		c.run(5 * time.Minute)
+		c.Run(5 * time.Minute)
 		if !b.holds(h) {
 			t.Fatal("what turned up was not adopted")
 		}
 		b.crash() // before anybody else has it
-		c.view.Live = append(c.view.Live, layout.Majority(1, []rt.NodeID{late.id}))
-		c.run(5 * time.Minute)
+		c.View.Live = append(c.View.Live, layout.Majority(1, []rt.NodeID{late.ID}))
+		c.Run(5 * time.Minute)
 		if late.refers(h) != 1 {
 			t.Fatal("the references were not taken over")
 		}

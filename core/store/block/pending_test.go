@@ -16,18 +16,18 @@ import (
 // met asks a node to wait for blocks that a row refers to, as if they were on their way to it. It returns the
 // answer, and how long it took.
 func (h *testNode) met(p migration.Plan, blocks ...[]byte) (took time.Duration, err error) {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	err = h.do(func(ctx context.Context, s *block.Store) error {
-		ctx, cancel := h.env.WithTimeout(ctx, 5*time.Second)
+		ctx, cancel := h.Env.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		start := h.env.Now()
+		start := h.Env.Now()
 		var pending []block.Pending
 		for _, b := range blocks {
 			pending = append(pending, block.Pending{Hash: block.HashOf(b), Owner: block.Owner{1},
-				Holders: []rt.NodeID{h.id}, Plan: p})
+				Holders: []rt.NodeID{h.ID}, Plan: p})
 		}
 		err := s.AwaitPending(ctx, pending...)
-		took = h.env.Now() - start
+		took = h.Env.Now() - start
 		return err
 	})
 	return took, err
@@ -43,7 +43,7 @@ func TestAwaitPending(t *testing.T) {
 		if err := c.nodes[0].put(data, 1); err != nil {
 			t.Fatal(err)
 		}
-		c.run(time.Second)
+		c.Run(time.Second)
 		if _, err := b.met(old, data); err != nil {
 			t.Errorf("a block that is here: %v", err)
 		}
@@ -54,7 +54,7 @@ func TestAwaitPending(t *testing.T) {
 		if err := c.nodes[0].release(1, block.HashOf(data)); err != nil {
 			t.Fatal(err)
 		}
-		c.run(time.Second)
+		c.Run(time.Second)
 		if _, err := c.nodes[2].met(old, data); !errors.Is(err, block.ErrReferenceDeleted) {
 			t.Errorf("a reference that was deleted: %v", err)
 		}
@@ -67,7 +67,7 @@ func TestAwaitPendingFails(t *testing.T) {
 	for why, spoil := range map[error]func(h *testNode) error{
 		block.ErrDiskFull: func(h *testNode) error { h.disk.Capacity = 1; return nil },
 		migration.ErrOldLayout: func(h *testNode) error {
-			return h.local.Update(h.env.Background(), func(w kv.Writer) error {
+			return h.local.Update(h.Env.Background(), func(w kv.Writer) error {
 				migration.Guard{Newest: 2, Since: 1, Synced: 2}.Put(w)
 				return nil
 			})
@@ -75,15 +75,15 @@ func TestAwaitPendingFails(t *testing.T) {
 	} {
 		c := newTestCluster(t, 3, sched.Options{Seed: 1})
 		a, b, blocks := c.nodes[0], c.nodes[1], some(2, 4000)
-		c.s.After(time.Second, func() {
-			b.env.Go("spoil", func() {
+		c.Sched.After(time.Second, func() {
+			b.Env.Go("spoil", func() {
 				if err := spoil(b); err != nil {
 					t.Error(err)
 				}
 			})
 		})
-		c.s.After(2*time.Second, func() {
-			a.env.Go("put", func() { _ = put(a.env.Background(), a.store, blocks[1], 1) })
+		c.Sched.After(2*time.Second, func() {
+			a.Env.Go("put", func() { _ = put(a.Env.Background(), a.store, blocks[1], 1) })
 		})
 		took, err := b.met(migration.Plan{Newest: 1, Anchor: 1}, blocks...)
 		if !errors.Is(err, why) || took > 3*time.Second {

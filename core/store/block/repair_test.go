@@ -24,8 +24,8 @@ func TestStoryRottenReference(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.run(10 * time.Second)
-	if err := c.model.Isolate(late.name); err != nil {
+	c.Run(10 * time.Second)
+	if err := c.Model.Isolate(late.Name); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.release(1, block.HashOf(blocks[0])); err != nil {
@@ -39,14 +39,14 @@ func TestStoryRottenReference(t *testing.T) {
 		draws := []uint64{0, 77} // the first record from the row on, and the bit
 		late.kv.FlipBitFrom(row, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })
 	}
-	if err := c.model.Rejoin(late.name); err != nil {
+	if err := c.Model.Rejoin(late.Name); err != nil {
 		t.Fatal(err)
 	}
 	late.rows.StartScrub()
-	c.run(3*time.Minute + 2*block.RemoveDelay)
+	c.Run(3*time.Minute + 2*block.RemoveDelay)
 	for _, h := range c.nodes {
 		if files := h.disk.Files(); len(files) != 1 || files[0] != block.HashOf(blocks[1]) {
-			t.Errorf("%s: %d files", h.name, len(files))
+			t.Errorf("%s: %d files", h.Name, len(files))
 		}
 	}
 	c.wantAll(blocks[1])

@@ -19,14 +19,14 @@ func clusterWithBlocks(t *testing.T, o sched.Options, blocks [][]byte) *testClus
 			t.Fatal(err)
 		}
 	}
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	c.wantAll(blocks...)
 	return c
 }
 
 // scrubbed runs until a scrub of the node is over, and returns what it found.
 func (h *testNode) scrubbed(names bool) block.ScrubPass {
-	h.c.t.Helper()
+	h.c.T.Helper()
 	over := func() bool {
 		now, _ := h.store.Scrubs()
 		return now.Ended != 0 && now.Names == names
@@ -35,16 +35,16 @@ func (h *testNode) scrubbed(names bool) block.ScrubPass {
 	if !names {
 		h.store.StartScrub()
 	}
-	err := h.c.s.RunUntil(time.Hour, func() bool {
+	err := h.c.Sched.RunUntil(time.Hour, func() bool {
 		now, _ := h.store.Scrubs()
 		return over() && now.Began != before.Began
 	})
 	if err != nil {
-		h.c.t.Fatal(err)
+		h.c.T.Fatal(err)
 	}
 	now, _ := h.store.Scrubs()
 	if now.Names != names {
-		h.c.t.Errorf("pass %+v", now)
+		h.c.T.Errorf("pass %+v", now)
 	}
 	return now
 }
@@ -72,7 +72,7 @@ func TestScrubHeals(t *testing.T) {
 		if found.Bad != 20 || pass.Missing != 10 || found.Checked != 60 || found.Bytes < 300_000 {
 			t.Errorf("found %+v", found)
 		}
-		c.run(time.Minute)
+		c.Run(time.Minute)
 		if now, last := a.store.Scrubs(); mutant == "" && (now.Healed != 30 || last.Began != now.Began) {
 			t.Errorf("pass %+v, last %+v", now, last)
 		}
@@ -104,7 +104,7 @@ func TestReaderFindsDamage(t *testing.T) {
 		}
 		return err
 	})
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	c.wantAll(blocks...)
 }
 
@@ -119,7 +119,7 @@ func TestHoldersLookWhenAsked(t *testing.T) {
 	c.nodes[1].must(remove)
 	c.nodes[2].must(remove)
 	c.nodes[2].scrubbed(false)
-	c.run(10 * time.Minute)
+	c.Run(10 * time.Minute)
 	for i, n := range c.nodes {
 		n.must(func(_ context.Context, s *block.Store) error {
 			missing, err := s.Missing(0, 0xffff)
@@ -153,11 +153,11 @@ func TestScrubUnknownFiles(t *testing.T) {
 			t.Errorf("found %+v", found)
 		}
 		c.wantAll(blocks...)
-		a.env.SetWallOffset(block.ScrubGrace / 2)
+		a.Env.SetWallOffset(block.ScrubGrace / 2)
 		if found := a.scrubbed(false).Disks[0]; found.Unknown != 1 || found.Removed != 0 {
 			t.Errorf("found %+v", found)
 		}
-		a.env.SetWallOffset(block.ScrubGrace + time.Hour)
+		a.Env.SetWallOffset(block.ScrubGrace + time.Hour)
 		a.scrubbed(false)
 		if gone := a.disk.Peek(junk) == nil; gone != (mutant == "") {
 			t.Errorf("mutant %q: file gone: %v", mutant, gone)
@@ -176,18 +176,18 @@ func TestScrubPlace(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	job := a.jobs.Find(block.ScrubJob)
+	job := a.Jobs.Find(block.ScrubJob)
 	job.SetSpeed(10_000)
-	a.env.SetWallOffset(block.ScrubEvery - 2*time.Hour)
-	c.run(time.Hour)
+	a.Env.SetWallOffset(block.ScrubEvery - 2*time.Hour)
+	c.Run(time.Hour)
 	if now, _ := a.store.Scrubs(); now.Began != 0 {
 		t.Error("a scrub began too early")
 	}
 	over := func() bool { now, _ := a.store.Scrubs(); return now.Began != 0 }
-	if err := c.s.RunUntil(2*time.Hour, over); err != nil {
+	if err := c.Sched.RunUntil(2*time.Hour, over); err != nil {
 		t.Fatal(err)
 	}
-	c.run(50 * time.Second)
+	c.Run(50 * time.Second)
 	now, _ := a.store.Scrubs()
 	checked := now.Disks[0].Checked
 	if s := job.State(); now.Ended != 0 || checked < 64 || checked > 150 || s.Done < 200+64 ||
@@ -196,13 +196,13 @@ func TestScrubPlace(t *testing.T) {
 	}
 	a.crash()
 	a.boot()
-	a.env.SetWallOffset(block.ScrubEvery)
-	c.run(30 * time.Second)
+	a.Env.SetWallOffset(block.ScrubEvery)
+	c.Run(30 * time.Second)
 	now, _ = a.store.Scrubs()
 	if now.Ended == 0 || now.Disks[0].Checked != 200 {
 		t.Errorf("pass %+v", now)
 	}
-	if s := a.jobs.Find(block.ScrubJob).State(); s.Done != 400 || s.Bytes > 700_000 {
+	if s := a.Jobs.Find(block.ScrubJob).State(); s.Done != 400 || s.Bytes > 700_000 {
 		t.Errorf("job %+v: it began again", s)
 	}
 }
@@ -238,18 +238,18 @@ func TestDisksComeAndGo(t *testing.T) {
 	lost := len(a.more[0].Files())
 	a.more[0].Dead = true
 	a.store.StartScrub() // meets the dead disk, and begins again without it
-	err := c.s.RunUntil(time.Hour, func() bool {
+	err := c.Sched.RunUntil(time.Hour, func() bool {
 		now, _ := a.store.Scrubs()
 		return now.Names && now.Ended != 0 && now.Disks[1].Failed != ""
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.run(time.Minute)
-	if s := a.jobs.Find(block.ScrubJob).State(); s.Done != s.Total {
+	c.Run(time.Minute)
+	if s := a.Jobs.Find(block.ScrubJob).State(); s.Done != s.Total {
 		t.Errorf("the pass is over, and its job at %d of %d", s.Done, s.Total)
 	}
-	if s := a.jobs.Find(block.ResyncJob).State(); s.Done < int64(lost) || s.Done != s.Total {
+	if s := a.Jobs.Find(block.ResyncJob).State(); s.Done < int64(lost) || s.Done != s.Total {
 		t.Errorf("lost %d, job %+v", lost, s)
 	}
 	c.wantAll(blocks...)

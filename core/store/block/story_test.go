@@ -49,12 +49,12 @@ func TestStoryRemovalAndUpload(t *testing.T) {
 			t.Fatal(err)
 		}
 		a.disk.Timing = disk.SSD()
-		c.run(block.RemoveDelay - 6*time.Millisecond)
+		c.Run(block.RemoveDelay - 6*time.Millisecond)
 		a.must(func(ctx context.Context, s *block.Store) error {
-			g := rt.NewGroup(a.env, ctx)
+			g := rt.NewGroup(a.Env, ctx)
 			for i, b := range blocks {
 				g.Go("upload", func(ctx context.Context) error {
-					if err := a.env.Sleep(ctx, time.Duration(i*200)*time.Microsecond); err != nil {
+					if err := a.Env.Sleep(ctx, time.Duration(i*200)*time.Microsecond); err != nil {
 						return err
 					}
 					return put(ctx, s, b, 2)
@@ -62,7 +62,7 @@ func TestStoryRemovalAndUpload(t *testing.T) {
 			}
 			return g.Wait()
 		})
-		c.run(2 * block.RemoveDelay)
+		c.Run(2 * block.RemoveDelay)
 		for _, b := range blocks {
 			if !a.known(block.HashOf(b)) || !a.whole(block.HashOf(b)) {
 				bad++
@@ -85,9 +85,9 @@ func TestStoryLastReferenceDeletedWhileCopied(t *testing.T) {
 		if err := a.release(1, h); err != nil {
 			t.Fatal(err)
 		}
-		c.run(block.RemoveDelay / 2)
+		c.Run(block.RemoveDelay / 2)
 		b.must(func(ctx context.Context, s *block.Store) error { return s.Refer(ctx, h, refOf(2)) })
-		c.run(2 * block.RemoveDelay)
+		c.Run(2 * block.RemoveDelay)
 		for _, n := range c.nodes {
 			if !n.known(h) || !n.whole(h) {
 				bad++
@@ -110,7 +110,7 @@ func TestStoryReferenceWithoutBody(t *testing.T) {
 		if err := a.release(1, h); err != nil {
 			t.Fatal(err)
 		}
-		c.run(2 * block.RemoveDelay)
+		c.Run(2 * block.RemoveDelay)
 		err := b.do(func(ctx context.Context, s *block.Store) error { return s.Refer(ctx, h, refOf(2)) })
 		if err == nil {
 			bad++
@@ -163,7 +163,7 @@ func TestStoryCrashInRemoval(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			c.run(block.RemoveDelay - 100*time.Millisecond + time.Duration(at*19)*time.Millisecond)
+			c.Run(block.RemoveDelay - 100*time.Millisecond + time.Duration(at*19)*time.Millisecond)
 			a.crash()
 			a.boot()
 			for _, b := range blocks {
@@ -171,7 +171,7 @@ func TestStoryCrashInRemoval(t *testing.T) {
 					bad++
 				}
 			}
-			c.run(2 * block.RemoveDelay)
+			c.Run(2 * block.RemoveDelay)
 			for _, b := range blocks {
 				if a.known(block.HashOf(b)) {
 					t.Error("still there after another start")
@@ -192,16 +192,16 @@ func TestStoryReleasePlannedWithAnOldLayout(t *testing.T) {
 		set := func(version uint64, of ...*testNode) layout.Set {
 			var ids []rt.NodeID
 			for _, n := range of {
-				ids = append(ids, n.id)
+				ids = append(ids, n.ID)
 			}
 			return layout.Majority(version, ids)
 		}
 		old, next := set(1, c.nodes[:3]...), set(2, c.nodes[1:]...)
-		c.view = migration.View{Layout: 2, Live: []layout.Set{old, next}}
+		c.View = migration.View{Layout: 2, Live: []layout.Set{old, next}}
 		if err := a.put(data, 1); err != nil {
 			t.Fatal(err)
 		}
-		c.run(time.Minute)
+		c.Run(time.Minute)
 		a.stale = &migration.View{Layout: 1, Live: []layout.Set{old}}
 		for _, n := range c.nodes[1:] {
 			n.fence(migration.Guard{Newest: 2, Synced: 1})
@@ -250,14 +250,14 @@ func TestReleaseWaitsForAQuorumOnly(t *testing.T) {
 	if err := a.release(2, block.HashOf(data)); err != nil { // so that all connections are there
 		t.Fatal(err)
 	}
-	c.run(time.Minute)
-	c.s.After(0, c.nodes[2].env.Pause)
-	c.run(time.Millisecond)
-	start := a.env.Now()
+	c.Run(time.Minute)
+	c.Sched.After(0, c.nodes[2].Env.Pause)
+	c.Run(time.Millisecond)
+	start := a.Env.Now()
 	if err := a.release(1, block.HashOf(data)); err != nil {
 		t.Fatal(err)
 	}
-	if took := a.env.Now() - start; took > 2*roundTrip {
+	if took := a.Env.Now() - start; took > 2*roundTrip {
 		t.Errorf("released after %v, a round trip is %v", took, roundTrip)
 	}
 }

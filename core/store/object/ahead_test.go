@@ -29,9 +29,9 @@ func slowly(t *testing.T, sync time.Duration, mutants ...string) *testCluster {
 func (c *testCluster) putAt(k Key, data []byte) (took time.Duration, err error) {
 	a := c.nodes[0]
 	err = a.do(func(ctx context.Context, s *Store) error {
-		start := a.env.Now()
+		start := a.Env.Now()
 		_, err := put(ctx, s, k, data)
-		took = a.env.Now() - start
+		took = a.Env.Now() - start
 		return err
 	})
 	return took, err
@@ -54,7 +54,7 @@ func TestAhead(t *testing.T) {
 	if err := c.nodes[1].reads("k", data); err != nil {
 		t.Error(err)
 	}
-	if c.s.Sometimes()["a row was there before its coordinator knew that it may be"] == 0 {
+	if c.Sched.Sometimes()["a row was there before its coordinator knew that it may be"] == 0 {
 		t.Error("the row did not go ahead")
 	}
 }
@@ -67,7 +67,7 @@ func TestAheadInVain(t *testing.T) {
 	if err != nil || took < 3*time.Second+2*roundTrip {
 		t.Fatalf("%v, %v", took, err)
 	}
-	if c.s.Sometimes()["a batch sent ahead was refused everywhere"] == 0 {
+	if c.Sched.Sometimes()["a batch sent ahead was refused everywhere"] == 0 {
 		t.Error("the disks are not slow enough")
 	}
 	c.nodes[2].wants("k", data)
@@ -78,8 +78,8 @@ func TestAheadInVain(t *testing.T) {
 // the write takes as long as its block does.
 func TestAheadOfASlowBlock(t *testing.T) {
 	c := slowly(t, 8*time.Second) // twice: a file and its folder
-	c.s.After(30*time.Millisecond, func() {
-		if err := c.model.Isolate("c"); err != nil {
+	c.Sched.After(30*time.Millisecond, func() {
+		if err := c.Model.Isolate("c"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -88,7 +88,7 @@ func TestAheadOfASlowBlock(t *testing.T) {
 	if err != nil || took < 16*time.Second {
 		t.Fatalf("%v, %v", took, err)
 	}
-	if c.s.Sometimes()["a batch sent ahead ran out of time"] == 0 {
+	if c.Sched.Sometimes()["a batch sent ahead ran out of time"] == 0 {
 		t.Error("the row did not run out of time")
 	}
 	c.nodes[1].wants("k", data)
@@ -105,10 +105,10 @@ type timedBody struct {
 
 func (b *timedBody) Read(p []byte) (int, error) {
 	if b.begun == 0 {
-		b.begun = b.n.env.Now()
+		b.begun = b.n.Env.Now()
 	}
 	if len(b.at) > 0 {
-		if err := b.n.env.Sleep(b.n.env.Background(), b.begun+b.at[0]-b.n.env.Now()); err != nil {
+		if err := b.n.Env.Sleep(b.n.Env.Background(), b.begun+b.at[0]-b.n.Env.Now()); err != nil {
 			return 0, err
 		}
 		b.at = b.at[1:]
@@ -133,8 +133,8 @@ func TestAheadAfterAFailure(t *testing.T) {
 				}
 			}
 		}
-		c.s.After(0, func() { full(true) })
-		c.s.After(80*time.Millisecond, func() { full(false) })
+		c.Sched.After(0, func() { full(true) })
+		c.Sched.After(80*time.Millisecond, func() { full(false) })
 		a := c.nodes[0]
 		err := a.do(func(ctx context.Context, s *Store) error {
 			body := &timedBody{n: a, parts: [][]byte{content(7, 1<<20), content(8, 1<<20)},
@@ -142,7 +142,7 @@ func TestAheadAfterAFailure(t *testing.T) {
 			_, err := s.Put(ctx, plainBucket, "k", nil, 2<<20, body, WriteOptions{})
 			return err
 		})
-		c.run(5 * time.Second)
+		c.Run(5 * time.Second)
 		if err != nil {
 			if errors.Is(err, quorum.ErrUnknown) {
 				t.Errorf("%v, want a failure that is certain", err)

@@ -66,7 +66,7 @@ func TestAmend(t *testing.T) {
 		tag(b, ErrNoSuchKey, "")
 		b.absent(k)
 		write(b, data)
-		c.run(time.Second)
+		c.Run(time.Second)
 		a.wants(k, data)
 	}
 	c.lingering()

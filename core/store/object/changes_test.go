@@ -18,7 +18,7 @@ import (
 
 // changes returns what a consumer has not taken, in words, and takes it.
 func (n *testNode) changes(c bucket.Consumer) (text string) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	names := map[ChangeKind]string{Created: "put", CreatedInParts: "parts", Deleted: "deleted",
 		MarkerCreated: "marker", VersionDeleted: "gone", Amended: "amended"}
 	n.must(func(ctx context.Context, s *Store) error {
@@ -33,7 +33,7 @@ func (n *testNode) changes(c bucket.Consumer) (text string) {
 		for _, one := range page {
 			text += fmt.Sprintf(" %s %s%s %d", names[one.Kind], one.Key, one.Version, one.Size)
 			if (one.ETag != "") != (one.Size > 0) {
-				n.c.t.Errorf("%+v", one)
+				n.c.T.Errorf("%+v", one)
 			}
 		}
 		return s.Take(ctx, testBucket, c, page)
@@ -97,13 +97,13 @@ func TestChangeMissed(t *testing.T) {
 	c.isolate(away)
 	a.writes("a", "1")
 	c.heal()
-	c.run(5 * time.Minute)
+	c.Run(5 * time.Minute)
 	c.isolate(a)
 	if got := away.changes(bucket.Notifier); got != "put a 1" {
 		t.Errorf("missed by a replica: %s", got)
 	}
 	c.heal()
-	c.run(5 * time.Minute)
+	c.Run(5 * time.Minute)
 	c.isolate(b)
 	if got := a.changes(bucket.Notifier); got != "" {
 		t.Errorf("taken while a replica was away: %s", got)
@@ -118,13 +118,13 @@ func TestChangesGo(t *testing.T) {
 	rows := func(when string, want int) {
 		t.Helper()
 		a.remove("others") // what is old is looked for only while there is something
-		c.run(20 * time.Minute)
+		c.Run(20 * time.Minute)
 		for _, n := range c.nodes {
 			n.must(func(context.Context, *Store) error {
 				return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
 					prefix := []byte{byte(bucket.Notifier)}
 					if got := len(n.store.rows.changes.Sorts(r, prefix, after(prefix))); got != want {
-						t.Errorf("%s: %d rows at %s, want %d", when, got, n.name, want)
+						t.Errorf("%s: %d rows at %s, want %d", when, got, n.Name, want)
 					}
 					return nil
 				})
@@ -165,7 +165,7 @@ func TestLastChange(t *testing.T) {
 
 // feed returns the changes that the notifier has not taken.
 func (n *testNode) feed() (page []Change) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) (err error) {
 		page, _, err = s.Changes(ctx, testBucket, bucket.Notifier, nil)
 		return err
@@ -188,7 +188,7 @@ func TestSequenceIgnoresArrivalOrder(t *testing.T) {
 			c.nodes[i].merge("a", v, nil)
 		}
 	}
-	c.run(5 * time.Minute)
+	c.Run(5 * time.Minute)
 	page := c.nodes[0].feed()
 	slices.SortFunc(page, func(a, b Change) int { return bytes.Compare(a.Sequence, b.Sequence) })
 	var got []string

@@ -14,20 +14,20 @@ import (
 
 // remove deletes an object.
 func (n *testNode) remove(k Key) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, k) })
 }
 
 // now is a node's time.
 func (n *testNode) now() (stamp hlc.Stamp) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) (err error) { stamp, err = s.clock.Now(ctx); return err })
 	return stamp
 }
 
 // gcState is that of a node for the bucket.
 func (n *testNode) gcState() (gc replica.GCState) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	n.must(func(context.Context, *Store) error {
 		return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) (err error) {
 			gc, err = r.GCState()
@@ -39,8 +39,8 @@ func (n *testNode) gcState() (gc replica.GCState) {
 
 // collected waits until no node has a row of any of these keys.
 func (c *testCluster) collected(keys ...Key) {
-	c.t.Helper()
-	for end := c.s.Now() + 10*time.Minute; ; c.run(10 * time.Second) {
+	c.T.Helper()
+	for end := c.Sched.Now() + 10*time.Minute; ; c.Run(10 * time.Second) {
 		left := 0
 		for _, n := range c.nodes {
 			rows := n.rows()
@@ -53,8 +53,8 @@ func (c *testCluster) collected(keys ...Key) {
 		if left == 0 {
 			return
 		}
-		if c.s.Now() > end {
-			c.t.Fatalf("%d rows of %q are left", left, keys)
+		if c.Sched.Now() > end {
+			c.T.Fatalf("%d rows of %q are left", left, keys)
 		}
 	}
 }
@@ -89,7 +89,7 @@ func TestTombstonesGo(t *testing.T) {
 		return errors.Join(err, s.tables.CheckDigests())
 	})
 	c.nodes[1].wants("big", small)
-	c.run(5 * time.Minute)
+	c.Run(5 * time.Minute)
 	c.nodes[2].wants("big", small)
 	c.lingering()
 }
@@ -101,9 +101,9 @@ func TestUploadBesideGarbageCollection(t *testing.T) {
 	a := c.nodes[0]
 	data := content(2, 50*kib)
 	a.remove("gone")
-	c.run(60 * time.Second)
+	c.Run(60 * time.Second)
 	goOn, wait := a.startPut("k", data)
-	c.run(50 * time.Second)
+	c.Run(50 * time.Second)
 	goOn()
 	if err := wait(); err != nil {
 		t.Fatal(err)
@@ -114,7 +114,7 @@ func TestUploadBesideGarbageCollection(t *testing.T) {
 
 // copyOf is what a node has of an object, with its content, as a message has it that is long on its way.
 func (n *testNode) copyOf(k Key) (rows []replica.Row) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	take := func(row replica.Row) {
 		row.Sort, row.Value = bytes.Clone(row.Sort), bytes.Clone(row.Value)
 		rows = append(rows, row)
@@ -138,7 +138,7 @@ func (n *testNode) copyOf(k Key) (rows []replica.Row) {
 
 // comes brings rows to a node, which may refuse them.
 func (n *testNode) comes(from replica.Origin, rows []replica.Row) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	err := n.do(func(ctx context.Context, _ *Store) error {
 		return n.tables.Change(ctx, func(open func([]byte) *replica.Tx) error {
 			_, err := open(pkOf(testBucket)).Offer(from, rows)
@@ -146,7 +146,7 @@ func (n *testNode) comes(from replica.Origin, rows []replica.Row) {
 		})
 	})
 	if err != nil {
-		n.c.t.Log(err)
+		n.c.T.Log(err)
 	}
 }
 
@@ -159,13 +159,13 @@ func TestLateCopy(t *testing.T) {
 		_, err := put(ctx, s, "k", []byte("old"))
 		return err
 	})
-	c.run(time.Second)
+	c.Run(time.Second)
 	late := b.copyOf("k")
 	a.remove("k")
 	c.collected("k")
 	for range 2 {
 		b.comes(replica.Unsynced, late)
-		c.run(time.Minute)
+		c.Run(time.Minute)
 		for _, n := range c.nodes {
 			n.absent("k")
 		}
@@ -204,7 +204,7 @@ func TestContentOfWhatIsGone(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	if rows := b.rows(); len(rows.payloads) > 0 {
 		t.Errorf("the content alone was brought: %v", rows.payloads)
 	}

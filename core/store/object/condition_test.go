@@ -51,7 +51,7 @@ func TestConditions(t *testing.T) {
 		erase(Condition{ETag: tagOf(large), Request: request}, nil)
 		erase(Condition{ETag: tagOf(large), Request: request}, nil)
 		erase(Condition{ETag: "*"}, ErrNoSuchKey)
-		c.run(time.Second)
+		c.Run(time.Second)
 		b.absent(k)
 		write(a, k, data, absent, nil)
 	}

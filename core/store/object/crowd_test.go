@@ -23,35 +23,35 @@ func TestCrowd(t *testing.T) {
 				err := put(ctx, s, "src", data)
 			return err
 		})
-		c.run(time.Second)
+		c.Run(time.Second)
 		nodes := c.nodes
 		if silent {
 			nodes = nodes[:2]
-			if err := c.model.Isolate(c.nodes[2].name); err != nil {
+			if err := c.Model.Isolate(c.nodes[2].Name); err != nil {
 				t.Fatal(err)
 			}
 		}
-		start, left := c.s.Now(), 0
+		start, left := c.Sched.Now(), 0
 		for _, n := range nodes {
-			g := rt.NewGroup(n.env, n.env.Background())
+			g := rt.NewGroup(n.Env, n.Env.Background())
 			for i := range 60 {
 				left++
 				g.Go("request", func(ctx context.Context) error {
-					if err := request(ctx, n.store, i, fmt.Sprint(n.name, i), data); err != nil {
-						t.Errorf("%s, request %d: %v", n.name, i, err)
+					if err := request(ctx, n.store, i, fmt.Sprint(n.Name, i), data); err != nil {
+						t.Errorf("%s, request %d: %v", n.Name, i, err)
 					}
 					left--
 					return nil
 				})
 			}
 		}
-		if err := c.s.RunUntil(time.Hour, func() bool { return left == 0 }); err != nil {
+		if err := c.Sched.RunUntil(time.Hour, func() bool { return left == 0 }); err != nil {
 			t.Fatal(err)
 		}
-		if took := c.s.Now() - start; took > time.Minute {
+		if took := c.Sched.Now() - start; took > time.Minute {
 			t.Errorf("silent %v: it took %v", silent, took)
 		}
-		c.model.Clear()
+		c.Model.Clear()
 		c.quiet()
 	}
 }

@@ -219,12 +219,12 @@ func TestEncryptedAtRest(t *testing.T) {
 			}})
 		return err
 	})
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	for _, n := range c.nodes {
 		check := func(what string, stored []byte) {
 			for _, leak := range []string{"secret object", "sum of ", "customer keeps"} {
 				if bytes.Contains(stored, []byte(leak)) {
-					t.Errorf("%s: %s tells %q", n.name, what, leak)
+					t.Errorf("%s: %s tells %q", n.Name, what, leak)
 				}
 			}
 		}
@@ -234,7 +234,7 @@ func TestEncryptedAtRest(t *testing.T) {
 			check("a block", n.disk.Peek(h))
 		}
 		if rows == 0 || len(n.disk.Files()) == 0 {
-			t.Errorf("%s: %d rows and %d blocks were looked at", n.name, rows, len(n.disk.Files()))
+			t.Errorf("%s: %d rows and %d blocks were looked at", n.Name, rows, len(n.disk.Files()))
 		}
 	}
 }

@@ -24,12 +24,12 @@ func expires(rule lifecycle.Rule) *expiry {
 // at expires the bucket at a node, in pages, and returns what went, in words. The preview of another node
 // must say the same.
 func (e *expiry) at(n, other *testNode) string {
-	n.c.t.Helper()
-	n.c.run(time.Second)
+	n.c.T.Helper()
+	n.c.Run(time.Second)
 	walk := func(n *testNode, step func(*Store) func(context.Context, *bucket.Bucket, time.Time,
 		[]byte) (Expired, error)) (all Expired) {
 		n.must(func(ctx context.Context, s *Store) error {
-			now := n.env.Wall().Add(time.Duration(e.days) * 24 * time.Hour)
+			now := n.Env.Wall().Add(time.Duration(e.days) * 24 * time.Hour)
 			for from := []byte(nil); ; {
 				done, err := step(s)(ctx, &e.Bucket, now, from)
 				all.Objects, all.Versions = all.Objects+done.Objects, all.Versions+done.Versions
@@ -49,7 +49,7 @@ func (e *expiry) at(n, other *testNode) string {
 		return s.Expire
 	})
 	if fmt.Sprint(preview) != fmt.Sprint(done) {
-		n.c.t.Errorf("the preview says %+v, and then %+v goes", preview, done)
+		n.c.T.Errorf("the preview says %+v, and then %+v goes", preview, done)
 	}
 	return fmt.Sprintf("%d objects, %d versions, %d uploads, %d bytes", done.Objects, done.Versions,
 		done.Uploads, done.Bytes)
@@ -67,7 +67,7 @@ func TestExpire(t *testing.T) {
 		return s.SetTags(ctx, plainBucket, "log/tagged", "", "keep=yes")
 	})
 	a.upload("up", content(2, 20*kib), 1)
-	c.run(time.Second)
+	c.Run(time.Second)
 	e := expires(lifecycle.Rule{Days: 3, Filter: lifecycle.Filter{Prefix: "log/"}})
 	for _, days := range []int{0, 2} {
 		if e.days = days; e.at(a, b) != "0 objects, 0 versions, 0 uploads, 0 bytes" {
@@ -100,7 +100,7 @@ func TestExpireReplaced(t *testing.T) {
 		c := newTestCluster(t, 32+seed, 0)
 		a, b, last := c.nodes[0], c.nodes[1], c.nodes[2]
 		e := expires(lifecycle.Rule{Days: 1, Filter: lifecycle.Filter{SizeMax: 3}})
-		now := a.env.Wall().Add(48 * time.Hour)
+		now := a.Env.Wall().Add(48 * time.Hour)
 		all := []func(context.Context, *Store) error{func(ctx context.Context, s *Store) error {
 			_, err := s.Expire(ctx, &e.Bucket, now, nil)
 			return err
@@ -120,13 +120,13 @@ func TestExpireReplaced(t *testing.T) {
 		for _, k := range []Key{"expires", "replaced", "tagged"} {
 			a.writes(k, "old")
 		}
-		c.run(time.Second)
+		c.Run(time.Second)
 		c.isolate(last)
 		a.writes("replaced", "newer")
 		a.must(func(ctx context.Context, s *Store) error {
 			return s.SetTags(ctx, plainBucket, "tagged", "", "a=1")
 		})
-		c.model.Clear()
+		c.Model.Clear()
 		last.must(func(ctx context.Context, s *Store) error {
 			page, err := s.Expire(ctx, &e.Bucket, now, nil)
 			if err == nil && page.Objects != 1 {
@@ -150,7 +150,7 @@ func TestExpireVersions(t *testing.T) {
 	a.writes("k", "22")
 	a.writes("k", "333")
 	a.writes("other", "4444")
-	c.run(time.Second)
+	c.Run(time.Second)
 	e := expires(lifecycle.Rule{NoncurrentDays: 1, NoncurrentKept: 1})
 	e.Versioning, e.days = bucket.Versioned, 2
 	if got := e.at(a, b); got != "0 objects, 1 versions, 0 uploads, 1 bytes" {
@@ -161,13 +161,13 @@ func TestExpireVersions(t *testing.T) {
 	if got := e.at(b, a); got != "1 objects, 0 versions, 0 uploads, 0 bytes" {
 		t.Errorf("expired: %s", got)
 	}
-	c.run(time.Second)
+	c.Run(time.Second)
 	a.lists("k:marker* k:3 k:2 other:4*")
 	e.Lifecycle = lifecycle.Rules{{NoncurrentDays: 1, Markers: true}}
 	if got := e.at(a, b); got != "0 objects, 2 versions, 0 uploads, 5 bytes" {
 		t.Errorf("replaced: %s", got)
 	}
-	c.run(time.Second)
+	c.Run(time.Second)
 	if got := e.at(b, a); got != "0 objects, 1 versions, 0 uploads, 0 bytes" {
 		t.Errorf("the marker: %s", got)
 	}
@@ -196,7 +196,7 @@ func TestExpireLocked(t *testing.T) {
 	held := a.writes("k", "held")
 	a.must(func(ctx context.Context, s *Store) error { return s.SetHold(ctx, testBucket, "k", held, true) })
 	a.writes("k", "newer")
-	c.run(time.Second)
+	c.Run(time.Second)
 	e := expires(lifecycle.Rule{NoncurrentDays: 1})
 	e.Versioning, e.days = bucket.Versioned, 2
 	if got := e.at(a, b); got != "0 objects, 0 versions, 0 uploads, 0 bytes" {
@@ -217,17 +217,17 @@ func TestExpireStaleVersions(t *testing.T) {
 	a.writes("k", "old")
 	newer := a.writes("k", "newer")
 	mark := a.removes("m", "")
-	c.run(time.Second)
+	c.Run(time.Second)
 	c.isolate(last)
 	a.removes("k", newer)
 	a.removes("m", mark.Version)
 	a.writes("m", "behind")
 	a.removes("m", "")
-	c.model.Clear()
+	c.Model.Clear()
 	e := expires(lifecycle.Rule{NoncurrentDays: 1, Markers: true})
 	e.Versioning = bucket.Versioned
 	last.must(func(ctx context.Context, s *Store) error {
-		page, err := s.Expire(ctx, &e.Bucket, last.env.Wall().Add(48*time.Hour), nil)
+		page, err := s.Expire(ctx, &e.Bucket, last.Env.Wall().Add(48*time.Hour), nil)
 		if err == nil && page.Versions != 0 {
 			t.Errorf("%+v went", page)
 		}

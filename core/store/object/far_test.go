@@ -26,7 +26,7 @@ func (c *testCluster) open() {
 			_, err := put(ctx, s, "first", content(1+i, 1<<20))
 			return err
 		})
-		c.run(10 * time.Second)
+		c.Run(10 * time.Second)
 	}
 }
 
@@ -35,12 +35,12 @@ func TestFarBlocksGoInPieces(t *testing.T) {
 	for seed := range uint64(4) {
 		c := opened(t, seed)
 		data := content(9, 2<<20+11)
-		before := c.s.Counter("block_pieces_total")
+		before := c.Sched.Counter("block_pieces_total")
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
 			_, err := put(ctx, s, "key", data)
 			return err
 		})
-		if sent := c.s.Counter("block_pieces_total") - before; sent < 2*79*2 {
+		if sent := c.Sched.Counter("block_pieces_total") - before; sent < 2*79*2 {
 			t.Errorf("seed %d: %v pieces were sent to two nodes, want 79 for each of 2 blocks or more", seed,
 				sent)
 		}
@@ -57,12 +57,12 @@ func TestManyFarBlocksGoWhole(t *testing.T) {
 	for seed := range uint64(4) {
 		c := opened(t, seed)
 		data := content(9, 24<<20)
-		before := c.s.Counter("block_pieces_total")
+		before := c.Sched.Counter("block_pieces_total")
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
 			_, err := put(ctx, s, "key", data)
 			return err
 		})
-		if sent := c.s.Counter("block_pieces_total") - before; sent < 2*79 || sent > 2*79*24/2 {
+		if sent := c.Sched.Counter("block_pieces_total") - before; sent < 2*79 || sent > 2*79*24/2 {
 			t.Errorf("seed %d: %v pieces were sent to two nodes, want 79 for each of some of 24 blocks, and "+
 				"of less than half", seed, sent)
 		}
@@ -80,8 +80,8 @@ func TestLanesDieUnderABlock(t *testing.T) {
 	for seed := range uint64(4) {
 		c := opened(t, seed)
 		data := content(8, 1<<20)
-		c.s.After(30*time.Millisecond, func() {
-			if err := c.model.Cut("a", "b"); err != nil {
+		c.Sched.After(30*time.Millisecond, func() {
+			if err := c.Model.Cut("a", "b"); err != nil {
 				t.Error(err)
 			}
 		})
@@ -89,9 +89,9 @@ func TestLanesDieUnderABlock(t *testing.T) {
 			_, err := put(ctx, s, "key", data)
 			return err
 		})
-		c.run(2 * time.Minute)
-		c.model.Clear()
-		c.run(time.Minute)
+		c.Run(2 * time.Minute)
+		c.Model.Clear()
+		c.Run(time.Minute)
 		c.quiet()
 		c.nodes[2].wants("key", data)
 		for i := range byte(2) {
@@ -99,7 +99,7 @@ func TestLanesDieUnderABlock(t *testing.T) {
 				_, err := put(ctx, s, "later", content(4+i, 1<<20))
 				return err
 			})
-			c.run(10 * time.Second)
+			c.Run(10 * time.Second)
 		}
 		c.nodes[1].must(func(ctx context.Context, s *Store) error {
 			if got, err := get(ctx, s, "later"); err != nil || !bytes.Equal(got, content(5, 1<<20)) {
@@ -120,9 +120,9 @@ func TestQuorumGoesFirst(t *testing.T) {
 	c.open()
 	var took time.Duration
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
-		start := c.nodes[0].env.Now()
+		start := c.nodes[0].Env.Now()
 		_, err := put(ctx, s, "key", content(9, 1<<20))
-		took = c.nodes[0].env.Now() - start
+		took = c.nodes[0].Env.Now() - start
 		return err
 	})
 	if passage := took - roundTrip; passage < 80*time.Millisecond || passage > 120*time.Millisecond {
@@ -131,13 +131,13 @@ func TestQuorumGoesFirst(t *testing.T) {
 	c.quiet()
 	for _, n := range c.nodes {
 		n.must(func(ctx context.Context, s *Store) error {
-			d, err := disk.Open(n.env, n.disk)
+			d, err := disk.Open(n.Env, n.disk)
 			if err != nil {
 				return err
 			}
 			blocks, err := d.List(ctx, block.Hash{}, 10)
 			if len(blocks) != 3 {
-				t.Errorf("%s has %d blocks, want 3", n.name, len(blocks))
+				t.Errorf("%s has %d blocks, want 3", n.Name, len(blocks))
 			}
 			return err
 		})

@@ -18,7 +18,7 @@ import (
 
 // locked stores an object with a lock, and returns the name of its version.
 func (n *testNode) locked(k Key, data string, l Lock) (version string) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		i, err := putWith(ctx, s, plainBucket, k, []byte(data), WriteOptions{Lock: l})
 		version = i.VersionName
@@ -29,7 +29,7 @@ func (n *testNode) locked(k Key, data string, l Lock) (version string) {
 
 // in is a retention that ends after d.
 func (n *testNode) in(mode bucket.RetentionMode, d time.Duration) Lock {
-	return Lock{Mode: mode, Until: n.env.Wall().Add(d).UnixMilli()}
+	return Lock{Mode: mode, Until: n.Env.Wall().Add(d).UnixMilli()}
 }
 
 // retains changes the retention of a version.
@@ -54,16 +54,16 @@ func (n *testNode) deletes(k Key, version string, bypass bool) error {
 
 // refused expects that a lock was in the way.
 func (c *testCluster) refused(what string, err error) {
-	c.t.Helper()
+	c.T.Helper()
 	if !errors.Is(err, ErrLocked) {
-		c.t.Errorf("%s: %v, want %v", what, err, ErrLocked)
+		c.T.Errorf("%s: %v, want %v", what, err, ErrLocked)
 	}
 }
 
 func (c *testCluster) allowed(what string, err error) {
-	c.t.Helper()
+	c.T.Helper()
 	if err != nil {
-		c.t.Errorf("%s: %v", what, err)
+		c.T.Errorf("%s: %v", what, err)
 	}
 }
 
@@ -94,9 +94,9 @@ func TestRetention(t *testing.T) {
 		a.expect("k", v, data, "", "newer")
 		c.allowed("deletion with bypass", b.deletes("g", g, true))
 		c.allowed("a longer retention", b.retains("k", v, b.in(bucket.Compliance, 2*time.Hour), false))
-		c.run(time.Hour + time.Minute)
+		c.Run(time.Hour + time.Minute)
 		c.refused("deletion before the later date", a.deletes("k", v, false))
-		c.run(time.Hour)
+		c.Run(time.Hour)
 		c.allowed("deletion afterwards", a.deletes("k", v, false))
 		b.expect("k", v, "-", "", "newer")
 		b.expect("g", g, "-")
@@ -189,10 +189,10 @@ func TestLockAndClocks(t *testing.T) {
 		a, b := c.nodes[0], c.nodes[1]
 		v := a.locked("k", "locked", a.in(bucket.Compliance, time.Hour))
 		for _, n := range c.nodes {
-			n.env.SetWallOffset(50 * time.Second)
+			n.Env.SetWallOffset(50 * time.Second)
 			c.refused("deletion where the clock jumped", n.deletes("k", v, true))
 		}
-		c.run(time.Hour - 40*time.Second) // by the wall clocks it is over
+		c.Run(time.Hour - 40*time.Second) // by the wall clocks it is over
 		if err := b.deletes("k", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
 			t.Errorf("deletion where all clocks jumped: %v, mutant %q", err, mutant)
 		}
@@ -200,7 +200,7 @@ func TestLockAndClocks(t *testing.T) {
 			continue
 		}
 		a.expect("k", v, "locked")
-		c.run(time.Minute)
+		c.Run(time.Minute)
 		c.allowed("deletion afterwards", a.deletes("k", v, false))
 		c.quiet()
 	}
@@ -211,10 +211,10 @@ func wrongGateway(t *testing.T, mutants ...string) (c *testCluster, gateway *tes
 	t.Helper()
 	topology := netsim.Regular("gateway", 4, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{})
 	c = newClusterOf(t, 35, 0, topology, table.GC{}, mutants...)
-	c.view.Live = []layout.Set{layout.Majority(1, c.view.Live[0].Nodes[:3])}
+	c.View.Live = []layout.Set{layout.Majority(1, c.View.Live[0].Nodes[:3])}
 	c.setVersioning(bucket.Versioned)
 	for _, n := range c.nodes {
-		if !slices.Contains(c.view.Live[0].Nodes, n.id) {
+		if !slices.Contains(c.View.Live[0].Nodes, n.ID) {
 			gateway = n
 		}
 	}
@@ -224,7 +224,7 @@ func wrongGateway(t *testing.T, mutants ...string) (c *testCluster, gateway *tes
 			break
 		}
 	}
-	gateway.env.SetWallOffset(50 * time.Second)
+	gateway.Env.SetWallOffset(50 * time.Second)
 	gateway.ahead = time.Hour
 	return c, gateway, version
 }

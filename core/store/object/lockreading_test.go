@@ -25,13 +25,13 @@ func TestOverflowedReading(t *testing.T) {
 	}
 	c.allowed("extension", b.retains("extended", names["extended"], b.in(bucket.Compliance, 2*time.Minute),
 		false))
-	c.run(90 * time.Second)
+	c.Run(90 * time.Second)
 	c.allowed("deletion after the date", b.deletes("unchanged", names["unchanged"], false))
 	for _, n := range c.nodes {
-		n.env.SetWallOffset(50 * time.Second)
+		n.Env.SetWallOffset(50 * time.Second)
 	}
 	c.refused("deletion after the wall clocks jumped", b.deletes("extended", names["extended"], false))
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	c.allowed("deletion after the later date", b.deletes("extended", names["extended"], false))
 }
 
@@ -39,7 +39,7 @@ func TestOverflowedReading(t *testing.T) {
 // overflowed reading: no wall clock can end such a retention.
 func TestDistantRetention(t *testing.T) {
 	_, a, _ := newLockedBucket(t, 37)
-	date := a.env.Wall().AddDate(1000, 0, 0)
+	date := a.Env.Wall().AddDate(1000, 0, 0)
 	lock := Lock{Mode: bucket.Compliance, Until: date.UnixMilli()}
 	a.must(func(_ context.Context, s *Store) error { return s.measure(&lock) })
 	if !lock.retains(moment{wall: date.Add(time.Hour), compliance: time.Hour}) {

@@ -24,7 +24,7 @@ type uploadTest struct {
 }
 
 func (c *testCluster) upload(k Key) *uploadTest {
-	c.t.Helper()
+	c.T.Helper()
 	u := &uploadTest{c: c, k: k}
 	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
 		u.id, err = s.CreateUpload(ctx, testBucket, k, []Header{{"a", "b"}}, "", "", nil, Lock{})
@@ -53,7 +53,7 @@ func (u *uploadTest) completeIf(ctx context.Context, s *Store, cond Condition, p
 
 // parts uploads contents as parts 1, 3, 5, … from different nodes.
 func (u *uploadTest) parts(contents ...[]byte) (refs []PartRef) {
-	u.c.t.Helper()
+	u.c.T.Helper()
 	for i, data := range contents {
 		u.c.nodes[i%3].must(func(ctx context.Context, s *Store) error {
 			ref, err := u.part(ctx, s, 2*i+1, data)
@@ -217,11 +217,11 @@ func TestSlowComplete(t *testing.T) {
 	u := c.upload("k")
 	refs := u.parts([]byte("one"))
 	slow := c.nodes[0]
-	entered, resume := rt.NewFuture[struct{}](slow.env), rt.NewFuture[struct{}](slow.env)
+	entered, resume := rt.NewFuture[struct{}](slow.Env), rt.NewFuture[struct{}](slow.Env)
 	var slowErr error
 	ended := false
-	slow.env.Go("slow complete", func() {
-		ctx := slow.env.Background()
+	slow.Env.Go("slow complete", func() {
+		ctx := slow.Env.Background()
 		_, slowErr = slow.store.Complete(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
 			Combine: func(UploadInfo, []PartInfo) (Sums, error) {
 				entered.Set(struct{}{}, nil)
@@ -230,7 +230,7 @@ func TestSlowComplete(t *testing.T) {
 			}})
 		ended = true
 	})
-	if err := c.s.RunUntil(time.Minute, entered.Done); err != nil {
+	if err := c.Sched.RunUntil(time.Minute, entered.Done); err != nil {
 		t.Fatal(err)
 	}
 	c.nodes[1].must(func(ctx context.Context, s *Store) error {
@@ -243,9 +243,9 @@ func TestSlowComplete(t *testing.T) {
 			err := put(ctx, s, "k", []byte("later"))
 		return err
 	})
-	c.run(time.Second)
+	c.Run(time.Second)
 	slow.must(func(context.Context, *Store) error { resume.Set(struct{}{}, nil); return nil })
-	if err := c.s.RunUntil(time.Minute, func() bool { return ended }); err != nil {
+	if err := c.Sched.RunUntil(time.Minute, func() bool { return ended }); err != nil {
 		t.Fatal(err)
 	}
 	if slowErr != nil {
@@ -254,7 +254,7 @@ func TestSlowComplete(t *testing.T) {
 	for _, n := range c.nodes {
 		n.wants("k", []byte("later"))
 	}
-	if c.s.Sometimes()["two completions of one upload met"] == 0 {
+	if c.Sched.Sometimes()["two completions of one upload met"] == 0 {
 		t.Error("the story did not happen")
 	}
 	c.lingering()
@@ -266,13 +266,13 @@ func TestAbort(t *testing.T) {
 	u := c.upload("k")
 	refs := u.parts([]byte("one"))
 	late := c.nodes[2]
-	if err := c.model.Isolate(late.name); err != nil {
+	if err := c.Model.Isolate(late.Name); err != nil {
 		t.Fatal(err)
 	}
 	c.nodes[0].must(func(ctx context.Context, s *Store) error { return s.Abort(ctx, testBucket, u.k, u.id) })
-	c.run(time.Minute)
-	c.model.Clear()
-	c.run(10 * time.Second)
+	c.Run(time.Minute)
+	c.Model.Clear()
+	c.Run(10 * time.Second)
 	for i, n := range c.nodes {
 		for what, err := range map[string]error{
 			"part": n.do(func(ctx context.Context, s *Store) error {
@@ -295,7 +295,7 @@ func TestAbort(t *testing.T) {
 			}),
 		} {
 			if !errors.Is(err, ErrNoSuchUpload) {
-				t.Errorf("%s after the abort at %s: %v", what, n.name, err)
+				t.Errorf("%s after the abort at %s: %v", what, n.Name, err)
 			}
 		}
 		n.absent("k")
@@ -311,7 +311,7 @@ func TestLatePart(t *testing.T) {
 	body := &pausedBody{}
 	err := n.do(func(ctx context.Context, s *Store) error {
 		body.before = func() {
-			_ = n.env.Sleep(ctx, time.Second) // the upload was found by now
+			_ = n.Env.Sleep(ctx, time.Second) // the upload was found by now
 			if err := s.Abort(ctx, testBucket, u.k, u.id); err != nil {
 				t.Error(err)
 			}

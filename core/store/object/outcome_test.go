@@ -17,18 +17,18 @@ func TestRefusedCompletion(t *testing.T) {
 	c := newTestCluster(t, 70, 0)
 	u := c.upload("k")
 	refs := u.parts([]byte("part"))
-	c.run(time.Second)
+	c.Run(time.Second)
 	a := c.nodes[0]
 	var result error
-	a.env.Go("complete", func() { _, result = u.complete(a.env.Background(), a.store, refs...) })
-	c.run(roundTrip) // the upload was read
+	a.Env.Go("complete", func() { _, result = u.complete(a.Env.Background(), a.store, refs...) })
+	c.Run(roundTrip) // the upload was read
 	for _, n := range c.nodes[1:] {
 		n.must(func(ctx context.Context, s *Store) error {
 			row, err := s.rows.uploads.Row(uploadSort("k", u.id), uploadRow{State: uploadAborted, Ended: 1})
 			return errors.Join(err, n.tables.Apply(ctx, pkOf(testBucket), []replica.Row{row}))
 		})
 	}
-	c.run(time.Second)
+	c.Run(time.Second)
 	a.expect("k", "", "part")
 	if !errors.Is(result, quorum.ErrUnknown) {
 		t.Errorf("the object is visible, but the error is %v", result)

@@ -42,16 +42,16 @@ func (n *testNode) start() {
 
 // settle waits until everything is free that can be: for GC rounds, and until all references are looked up.
 func (c *testCluster) settle() {
-	c.t.Helper()
-	c.run(20 * time.Minute)
+	c.T.Helper()
+	c.Run(20 * time.Minute)
 }
 
 // leaks is what check.Leaks says of the cluster, all of whose nodes hold everything.
 func (c *testCluster) leaks() []check.Violation {
-	c.t.Helper()
+	c.T.Helper()
 	var all []check.Holding
 	for _, n := range c.nodes {
-		h := check.Holding{Node: n.name, Refs: map[check.Claim]bool{},
+		h := check.Holding{Node: n.Name, Refs: map[check.Claim]bool{},
 			Mine: func(block.Hash) bool { return true }}
 		n.must(func(ctx context.Context, s *Store) error {
 			mine, err := s.Holdings()
@@ -71,10 +71,10 @@ func (c *testCluster) leaks() []check.Violation {
 }
 
 func (c *testCluster) clean() {
-	c.t.Helper()
+	c.T.Helper()
 	for i, v := range c.leaks() {
 		if i < 10 {
-			c.t.Error(v.Text)
+			c.T.Error(v.Text)
 		}
 	}
 }
@@ -105,18 +105,18 @@ func (slowBody) SSEC() *ssec.Key { return nil }
 
 // startPut begins a PUT that commits only after goOn; wait returns how it ended.
 func (n *testNode) startPut(k Key, data []byte) (goOn func(), wait func() error) {
-	told := rt.NewFuture[struct{}](n.env)
+	told := rt.NewFuture[struct{}](n.Env)
 	done := false
 	var result error
-	n.env.Go("slow put", func() {
-		_, result = n.store.Put(n.env.Background(), plainBucket, k, nil, int64(len(data)),
+	n.Env.Go("slow put", func() {
+		_, result = n.store.Put(n.Env.Background(), plainBucket, k, nil, int64(len(data)),
 			slowBody{bytes.NewReader(data), told}, WriteOptions{})
 		done = true
 	})
-	n.c.run(time.Second)
-	return func() { n.env.Go("go on", func() { told.Set(struct{}{}, nil) }) }, func() error {
-		if err := n.c.s.RunUntil(time.Minute, func() bool { return done }); err != nil {
-			n.c.t.Fatal(err)
+	n.c.Run(time.Second)
+	return func() { n.Env.Go("go on", func() { told.Set(struct{}{}, nil) }) }, func() error {
+		if err := n.c.Sched.RunUntil(time.Minute, func() bool { return done }); err != nil {
+			n.c.T.Fatal(err)
 		}
 		return result
 	}
@@ -195,7 +195,7 @@ func TestReclaim(t *testing.T) {
 	c.nodes[2].wants("big", big[:50*kib])
 	c.nodes[2].wants("multi", bytes.Repeat(part, 2))
 	c.nodes[2].absent("deleted")
-	if c.s.Sometimes()["a replaced version was reclaimed"] == 0 {
+	if c.Sched.Sometimes()["a replaced version was reclaimed"] == 0 {
 		t.Error("all was left to the look-ups")
 	}
 	b.must(func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, "multi") })
@@ -219,15 +219,15 @@ func TestCollectNow(t *testing.T) {
 		return err
 	})
 	a.remove("k")
-	c.run(15 * time.Minute)
+	c.Run(15 * time.Minute)
 	if n := a.references(); n != 4 {
 		t.Errorf("%d references after a quarter of an hour, want 4", n)
 	}
 	a.must(func(ctx context.Context, s *Store) error { return s.tables.CollectNow(ctx) })
-	c.run(15 * time.Minute)
+	c.Run(15 * time.Minute)
 	for _, n := range c.nodes {
 		if left := n.references(); left != 0 {
-			t.Errorf("%d references at %s, a quarter of an hour after all garbage was to go", left, n.name)
+			t.Errorf("%d references at %s, a quarter of an hour after all garbage was to go", left, n.Name)
 		}
 	}
 }

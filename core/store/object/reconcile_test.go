@@ -41,7 +41,7 @@ var currentChanges = []currentChange{
 
 // head describes the key "k" or one of its versions. It returns the zero Info if there is none.
 func (n *testNode) head(version string) (info Info) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) (err error) {
 		info, err = s.Head(ctx, testBucket, "k", version)
 		if errors.Is(err, ErrNoSuchKey) || errors.Is(err, ErrNoSuchVersion) {
@@ -59,10 +59,10 @@ func (c *testCluster) interrupt(change currentChange, delay time.Duration) (vers
 	a := c.nodes[0]
 	a.writes("k", "older")
 	version, result = a.writes("k", "new"), new(error)
-	c.run(time.Second)
+	c.Run(time.Second)
 	*result = errors.New("no result yet")
-	a.env.Go("change", func() { *result = change.apply(a.env.Background(), a.store, version) })
-	c.run(delay)
+	a.Env.Go("change", func() { *result = change.apply(a.Env.Background(), a.store, version) })
+	c.Run(delay)
 	c.isolate(a)
 	return version, result
 }
@@ -96,7 +96,7 @@ func TestReadersFinishChange(t *testing.T) {
 					disagreements = append(disagreements, fmt.Sprintf("%s cut after %v: visible %s: %v",
 						change.name, delay, reader, ofVersion))
 				}
-				c.s.Stop()
+				c.Sched.Stop()
 			}
 		})
 		if (len(disagreements) > 0) != (mutant != "") {
@@ -110,10 +110,10 @@ func TestReadersFinishChange(t *testing.T) {
 func TestJobFinishesChange(t *testing.T) {
 	eachInterruption(func(change currentChange, delay time.Duration) {
 		c := newTestCluster(t, 61, 0)
-		defer c.s.Stop()
+		defer c.Sched.Stop()
 		c.startAll()
 		v, result := c.interrupt(change, delay)
-		c.run(time.Minute)
+		c.Run(time.Minute)
 		b := c.nodes[1]
 		ofObject := change.visible(b.head(""))
 		b.must(func(ctx context.Context, s *Store) error {
@@ -139,7 +139,7 @@ func TestJobFinishesChange(t *testing.T) {
 
 // unacknowledged stores a version of "k" at one replica, as a write does whose coordinator stops.
 func (n *testNode) unacknowledged(data string) (v version) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	v = version{ID: VersionID{9}, Stamp: n.now(), State: complete, Size: int64(len(data)), Inline: true,
 		Kept: bucket.Versioned}
 	n.must(func(ctx context.Context, s *Store) error {
@@ -158,15 +158,15 @@ func TestLateVersion(t *testing.T) {
 	c.setVersioning(bucket.Versioned)
 	a, late := c.nodes[0], c.nodes[2]
 	a.writes("k", "1")
-	c.run(time.Second)
+	c.Run(time.Second)
 	c.isolate(late)
 	late.unacknowledged("22")
-	c.run(time.Second)
+	c.Run(time.Second)
 	a.removes("k", a.writes("k", "333"))
 	a.expect("k", "", "1")
 	c.heal()
 	c.startAll()
-	c.run(20 * time.Minute)
+	c.Run(20 * time.Minute)
 	a.expect("k", "", "22")
 	a.lists("k:2* k:1")
 	c.lingering()
@@ -179,10 +179,10 @@ func TestDeletionOfUnacknowledged(t *testing.T) {
 	c.setVersioning(bucket.Versioned)
 	a, late := c.nodes[0], c.nodes[2]
 	a.writes("k", "1")
-	c.run(time.Second)
+	c.Run(time.Second)
 	name := late.unacknowledged("22").name()
 	late.expect("k", name, "22") // read repair spreads the row of the version alone
-	c.run(time.Second)
+	c.Run(time.Second)
 	c.isolate(late)
 	a.removes("k", name)
 	c.heal()
@@ -221,7 +221,7 @@ func TestConditionalVersionSurvives(t *testing.T) {
 			c.setVersioning(bucket.Versioned)
 			a, b := c.nodes[0], c.nodes[1]
 			a.head("") // opens the connections
-			c.run(time.Second)
+			c.Run(time.Second)
 			var v string
 			a.must(func(ctx context.Context, s *Store) error {
 				i, err := putWith(ctx, s, versionedBucket, "k", []byte("first"),
@@ -234,7 +234,7 @@ func TestConditionalVersionSurvives(t *testing.T) {
 			if got, want := f(b, v); (got != want) != (mutant != "") && (mutant == "" || step != "delete") {
 				t.Errorf("mutant %q: %s: %q, want %q", mutant, step, got, want)
 			}
-			c.s.Stop()
+			c.Sched.Stop()
 		}
 	}
 }
@@ -263,14 +263,14 @@ func TestLostRetryLeavesNoContent(t *testing.T) {
 	c.setVersioning(bucket.Versioned)
 	a := c.nodes[0]
 	first := a.unacknowledged("22")
-	c.run(time.Second)
+	c.Run(time.Second)
 	a.writes("k", "1")
 	retry := first.at(replica.Head{Stamp: a.now()})
 	a.must(func(ctx context.Context, s *Store) error {
 		rows, err := (&restamped{stamps: []hlc.Stamp{first.Stamp}}).rows(s, "k", retry)
 		return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), rows[:1]))
 	})
-	c.run(30 * time.Minute)
+	c.Run(30 * time.Minute)
 	a.lists("k:1*")
 	c.lingering()
 }
@@ -285,7 +285,7 @@ func TestVersionWithoutObjectRow(t *testing.T) {
 		if before != "" {
 			a.writes("k", before)
 		}
-		c.run(time.Second)
+		c.Run(time.Second)
 		v := version{ID: VersionID{9}, Stamp: a.now(), State: complete, Size: 2, Inline: true,
 			ETag: newETag("etag"), Kept: bucket.Versioned}
 		a.must(func(ctx context.Context, s *Store) error {
@@ -295,14 +295,14 @@ func TestVersionWithoutObjectRow(t *testing.T) {
 			return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), []replica.Row{payload, rows[0]}))
 		})
 		c.startAll()
-		c.run(20 * time.Minute)
+		c.Run(20 * time.Minute)
 		a.expect("k", "", "22")
 		a.must(func(ctx context.Context, s *Store) error {
 			_, err := putWith(ctx, s, plainBucket, "k", []byte("333"),
 				WriteOptions{Condition: Condition{ETag: "*"}})
 			return err
 		})
-		c.run(time.Minute)
+		c.Run(time.Minute)
 		a.expect("k", "", "333")
 		c.lingering()
 	}

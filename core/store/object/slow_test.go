@@ -55,11 +55,11 @@ func TestSlowClients(t *testing.T) {
 			_, err := put(ctx, s, "src", data)
 			return err
 		})
-		g := rt.NewGroup(n.env, n.env.Background())
+		g := rt.NewGroup(n.Env, n.Env.Background())
 		client := func(f func(context.Context, *slowLine) error) {
 			left++
 			g.Go("slow client", func(ctx context.Context) error {
-				if err := f(ctx, &slowLine{testBody: newBody(data), env: n.env}); err != nil {
+				if err := f(ctx, &slowLine{testBody: newBody(data), env: n.Env}); err != nil {
 					t.Errorf("full disk %v: %v", full, err)
 				}
 				left--
@@ -77,11 +77,11 @@ func TestSlowClients(t *testing.T) {
 				return err
 			})
 		}
-		c.run(10 * time.Second)
+		c.Run(10 * time.Second)
 		if used := n.store.blocks.BuffersUsed(); !full && used > usedMax {
 			t.Errorf("%d slow clients hold %d buffers, want %d at most", 2*clients, used, usedMax)
 		}
-		began, busy := c.s.Now(), left
+		began, busy := c.Sched.Now(), left
 		n.must(func(ctx context.Context, s *Store) (err error) {
 			if !full {
 				_, err = put(ctx, s, "quick", data)
@@ -91,10 +91,10 @@ func TestSlowClients(t *testing.T) {
 			}
 			return err
 		})
-		if took := c.s.Now() - began; took > time.Second || busy < clients {
+		if took := c.Sched.Now() - began; took > time.Second || busy < clients {
 			t.Errorf("full disk %v: beside %d slow clients quick ones take %v", full, busy, took)
 		}
-		if err := c.s.RunUntil(time.Hour, func() bool { return left == 0 }); err != nil {
+		if err := c.Sched.RunUntil(time.Hour, func() bool { return left == 0 }); err != nil {
 			t.Fatal(err)
 		}
 		for i := range clients {
@@ -116,29 +116,29 @@ func TestSlowClientsOfOne(t *testing.T) {
 		return err
 	})
 	n.disk.Capacity = 1
-	g := rt.NewGroup(n.env, n.env.Background())
+	g := rt.NewGroup(n.Env, n.Env.Background())
 	for range slow {
 		g.Go("slow client", func(ctx context.Context) error {
 			ctx = limit.With(ctx, limit.Client{Address: "192.0.2.1"})
-			err := download(ctx, n.store, &slowLine{testBody: newBody(data), env: n.env}, data)
+			err := download(ctx, n.store, &slowLine{testBody: newBody(data), env: n.Env}, data)
 			if errors.Is(err, rpc.ErrOverloaded) {
 				ended++
 			}
 			return nil
 		})
 	}
-	c.run(15 * time.Second)
+	c.Run(15 * time.Second)
 	if used := n.store.blocks.BuffersUsed(); used < 64 {
 		t.Fatalf("%d slow clients hold only %d buffers", slow, used)
 	}
-	before, began := ended, c.s.Now()
+	before, began := ended, c.Sched.Now()
 	for i := range quick {
 		n.must(func(ctx context.Context, s *Store) error {
 			_, err := get(limit.With(ctx, limit.Client{Address: fmt.Sprint("198.51.100.", i)}), s, "src")
 			return err
 		})
 	}
-	if took := c.s.Now() - began; took > 20*time.Second || ended-before > slow/2 {
+	if took := c.Sched.Now() - began; took > 20*time.Second || ended-before > slow/2 {
 		t.Errorf("%d quick clients took %v and ended %d of %d slow ones", quick, took, ended-before, slow)
 	}
 	g.Cancel()

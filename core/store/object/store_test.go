@@ -131,7 +131,7 @@ func TestRefusedBody(t *testing.T) {
 		}
 	}
 	panics := n.do(func(ctx context.Context, s *Store) error {
-		return rt.Guard(n.env, "request", func() error {
+		return rt.Guard(n.Env, "request", func() error {
 			_, err := s.Put(ctx, plainBucket, "panic", nil, -1, newPanicBody(), WriteOptions{})
 			return err
 		})
@@ -191,7 +191,7 @@ func TestRemove(t *testing.T) {
 	n.absent("a")
 	c.nodes[1].absent("b")
 	for _, other := range c.nodes[1:] {
-		if err := c.model.Isolate(other.name); err != nil {
+		if err := c.Model.Isolate(other.Name); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -202,7 +202,7 @@ func TestRemove(t *testing.T) {
 		}
 		return nil
 	})
-	c.model.Clear()
+	c.Model.Clear()
 	c.lingering()
 }
 
@@ -214,7 +214,7 @@ func TestClientHangsUp(t *testing.T) {
 	n.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "there", data); return err })
 	n.must(func(ctx context.Context, s *Store) error {
 		for reads := range 20 {
-			ctx, cancel := n.env.WithCancel(ctx)
+			ctx, cancel := n.Env.WithCancel(ctx)
 			body := &hangup{Reader: bytes.NewReader(data), after: reads * 7, cancel: cancel}
 			_, err := s.Put(ctx, plainBucket, "half", nil, -1, body, WriteOptions{})
 			cancel()
@@ -227,7 +227,7 @@ func TestClientHangsUp(t *testing.T) {
 	n.absent("half")
 	n.must(func(ctx context.Context, s *Store) error {
 		for blocks := range 20 {
-			ctx, cancel := n.env.WithCancel(ctx)
+			ctx, cancel := n.Env.WithCancel(ctx)
 			o, err := s.Get(ctx, testBucket, "there", GetOptions{})
 			if err != nil {
 				return err
@@ -277,20 +277,20 @@ func TestDiskFaults(t *testing.T) {
 	data := content(4, 100*kib)
 	n := c.nodes[0]
 	n.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "x", data); return err })
-	c.run(2e9)
+	c.Run(2e9)
 	h := block.HashOf(data)
 	if !n.disk.FlipBit(h, 12345) || !c.nodes[1].disk.BreakSector(h) {
 		t.Fatal("the block is not where it should be")
 	}
 	n.wants("x", data)
-	if c.s.Counter("block_damaged_total") == 0 {
+	if c.Sched.Counter("block_damaged_total") == 0 {
 		t.Error("the damage was not counted")
 	}
 	n.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "again", data); return err })
-	c.run(2e9)
+	c.Run(2e9)
 	for _, m := range c.nodes {
 		if got := m.disk.Peek(h); len(got) != len(data)+1 || !bytes.Equal(got[:len(data)], data) {
-			t.Errorf("%s: a damaged copy was not written again", m.name)
+			t.Errorf("%s: a damaged copy was not written again", m.Name)
 		}
 	}
 	c.nodes[2].disk.Dead = true
@@ -322,7 +322,7 @@ func TestNoQuorum(t *testing.T) {
 		return err
 	})
 	for _, m := range c.nodes[1:] {
-		if err := c.model.Isolate(m.name); err != nil {
+		if err := c.Model.Isolate(m.Name); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -335,6 +335,6 @@ func TestNoQuorum(t *testing.T) {
 			t.Errorf("%d bytes without a quorum: %v", size, err)
 		}
 	}
-	c.model.Clear()
+	c.Model.Clear()
 	c.quiet()
 }

@@ -24,15 +24,15 @@ import (
 
 // isolate cuts a node off; heal ends all cuts.
 func (c *testCluster) isolate(n *testNode) {
-	c.t.Helper()
-	if err := c.model.Isolate(n.name); err != nil {
-		c.t.Fatal(err)
+	c.T.Helper()
+	if err := c.Model.Isolate(n.Name); err != nil {
+		c.T.Fatal(err)
 	}
 }
 
 func (c *testCluster) heal() {
-	c.model.Clear()
-	c.run(10 * time.Second)
+	c.Model.Clear()
+	c.Run(10 * time.Second)
 }
 
 // reads says how an object is read at a node: nil for these bytes.
@@ -104,11 +104,11 @@ func replacedAtOne(c *testCluster) error {
 	}
 	data := content(1, 50*kib)
 	a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
-	c.run(time.Second)
-	newer := hlc.At(a.env.Wall()).Add(time.Hour)
+	c.Run(time.Second)
+	newer := hlc.At(a.Env.Wall()).Add(time.Hour)
 	last.comes(replica.AntiEntropy, last.batch("k", version{ID: VersionID{9}, Stamp: newer, State: complete,
 		Size: 1, Inline: true}, []byte("y")))
-	c.run(30 * time.Minute)
+	c.Run(30 * time.Minute)
 	last.crash()
 	return a.reads("k", data)
 }
@@ -126,18 +126,18 @@ func commitMissed(c *testCluster) error {
 	c.isolate(b)
 	goOn()
 	if err := wait(); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	c.heal()
-	c.run(30 * time.Minute)
+	c.Run(30 * time.Minute)
 	return a.reads("k", data)
 }
 
 // complete1 applies the completion of an upload of one part to one node alone, as a batch would that reached
 // only that.
 func (n *testNode) complete1(k Key, id UploadID) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		refs := []PartRef{{Number: 1, ETag: "etag"}}
 		up, all, err := s.listed(ctx, testBucket, k, id, refs)
@@ -167,7 +167,7 @@ func (n *testNode) complete1(k Key, id UploadID) {
 }
 
 func (n *testNode) upload(k Key, data []byte, times int) (id UploadID) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) (err error) {
 		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, Lock{}); err != nil {
 			return err
@@ -179,7 +179,7 @@ func (n *testNode) upload(k Key, data []byte, times int) (id UploadID) {
 		}
 		return nil
 	})
-	n.c.run(time.Second)
+	n.c.Run(time.Second)
 	return id
 }
 
@@ -215,19 +215,19 @@ func replacedAfterItsUpload(c *testCluster) error {
 	a.must(func(ctx context.Context, s *Store) error { return completeOne(ctx, s, id) })
 	replaced := time.Duration(0)
 	for b.rows().uploads > 0 { // there is no other upload
-		c.run(time.Second)
+		c.Run(time.Second)
 		if gc := b.gcState(); replaced == 0 && gc.Waiting > 0 {
-			c.run(45 * time.Second)
+			c.Run(45 * time.Second)
 			a.must(func(ctx context.Context, s *Store) error {
 				_, err := put(ctx, s, "k", []byte("new"))
 				return err
 			})
-			replaced = c.s.Now()
+			replaced = c.Sched.Now()
 		}
 	}
-	c.run(40 * time.Second)
-	if since := c.s.Now() - replaced; replaced == 0 || since > 100*time.Second {
-		c.t.Fatalf("no story: replaced %v ago", since)
+	c.Run(40 * time.Second)
+	if since := c.Sched.Now() - replaced; replaced == 0 || since > 100*time.Second {
+		c.T.Fatalf("no story: replaced %v ago", since)
 	}
 	if n := b.references(); n != 4 {
 		return fmt.Errorf("%d references, want 4", n)
@@ -244,20 +244,20 @@ func replacedAfterRepair(c *testCluster) error {
 		first.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
 	}
 	write(content(1, 50*kib))
-	c.run(10 * time.Second)
+	c.Run(10 * time.Second)
 	first.rot(replica.Object, []byte("k"))
 	first.tables.StartScrub()
-	c.run(40 * time.Second)
+	c.Run(40 * time.Second)
 	var since hlc.Stamp
 	for _, g := range first.rows().garbage {
 		since = g.At
 	}
-	c.run(45 * time.Second)
+	c.Run(45 * time.Second)
 	write([]byte("new"))
 	for since > 0 && first.gcState().Purged < since {
-		c.run(time.Second)
+		c.Run(time.Second)
 	}
-	c.run(30 * time.Second)
+	c.Run(30 * time.Second)
 	if n := first.references(); since == 0 || n != 4 {
 		return fmt.Errorf("%d references, want 4, after a search since %v", n, since)
 	}
@@ -289,7 +289,7 @@ func sleeper(c *testCluster) error {
 	goOn, wait := a.startPut("k", content(1, 50*kib))
 	c.settle()
 	if b.references() != 0 {
-		c.t.Fatalf("no story: %d references", b.references())
+		c.T.Fatalf("no story: %d references", b.references())
 	}
 	c.clean()
 	goOn()
@@ -306,10 +306,10 @@ func lateCompletion(c *testCluster) error {
 	a, b := c.nodes[0], c.nodes[1]
 	c.startAll()
 	id := a.upload("k", content(1, 50*kib), 1)
-	goOn, done := rt.NewFuture[struct{}](a.env), false
+	goOn, done := rt.NewFuture[struct{}](a.Env), false
 	var late error
-	a.env.Go("slow completion", func() {
-		_, late = a.store.Complete(a.env.Background(), plainBucket, "k", id, CompleteOptions{
+	a.Env.Go("slow completion", func() {
+		_, late = a.store.Complete(a.Env.Background(), plainBucket, "k", id, CompleteOptions{
 			Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
 			Combine: func(UploadInfo, []PartInfo) (Sums, error) {
 				_, err := goOn.Get(rt.Forever)
@@ -317,7 +317,7 @@ func lateCompletion(c *testCluster) error {
 			}})
 		done = true
 	})
-	c.run(time.Second)
+	c.Run(time.Second)
 	complete := func(ctx context.Context, s *Store) error { return completeOne(ctx, s, id) }
 	b.must(complete)
 	b.remove("k")
@@ -325,14 +325,14 @@ func lateCompletion(c *testCluster) error {
 	b.absent("k")
 	c.settle()
 	if b.references() != 0 {
-		c.t.Fatalf("no story: %d references", b.references())
+		c.T.Fatalf("no story: %d references", b.references())
 	}
 	c.clean()
 	if err := b.do(complete); !errors.Is(err, ErrNoSuchUpload) {
-		c.t.Errorf("completed again: %v", err)
+		c.T.Errorf("completed again: %v", err)
 	}
-	a.env.Go("go on", func() { goOn.Set(struct{}{}, nil) })
-	c.run(time.Minute)
+	a.Env.Go("go on", func() { goOn.Set(struct{}{}, nil) })
+	c.Run(time.Minute)
 	if !done || !errors.Is(late, ErrNoSuchUpload) {
 		return fmt.Errorf("ended: %v, %v", done, late)
 	}
@@ -353,7 +353,7 @@ func lostUpload(c *testCluster) error {
 	a.remove("other")
 	for b.gcState().Closed <= began {
 		committed = a.now()
-		c.run(10 * time.Second)
+		c.Run(10 * time.Second)
 	}
 	b.comes(replica.Unsynced, b.batch("k", version{ID: VersionID{7}, Began: began, Stamp: committed,
 		State: complete, Size: 5, BlockSize: 5}, nil))
@@ -366,7 +366,7 @@ func TestLateCommit(t *testing.T) {
 	a, b := c.nodes[0], c.nodes[1]
 	a.remove("other") // so that timestamps are closed
 	goOn, wait := a.startPut("k", content(1, 50*kib))
-	c.run(5 * time.Minute)
+	c.Run(5 * time.Minute)
 	goOn()
 	if err := wait(); !errors.Is(err, quorum.ErrUnavailable) || !strings.Contains(err.Error(), "too long") {
 		t.Errorf("commit after five minutes: %v", err)
@@ -375,7 +375,7 @@ func TestLateCommit(t *testing.T) {
 	c.settle()
 	b.absent("k")
 	c.clean()
-	if c.s.Sometimes()["a look-up found references without an owner"] == 0 {
+	if c.Sched.Sometimes()["a look-up found references without an owner"] == 0 {
 		t.Error("the look-ups had nothing to do")
 	}
 }
@@ -426,7 +426,7 @@ func TestReplacedWhileRead(t *testing.T) {
 	c := reclaimCluster(t, 36)
 	a, data := c.nodes[0], content(1, 60*16*kib)
 	a.remove("other")
-	c.run(70 * time.Second)
+	c.Run(70 * time.Second)
 	a.must(func(ctx context.Context, s *Store) error {
 		if _, err := put(ctx, s, "k", data); err != nil {
 			return err
@@ -520,7 +520,7 @@ func TestOrphans(t *testing.T) {
 			return s.blocks.Put(ctx, block.HashOf(buf.Data), buf, ref, nil)
 		})
 	}
-	c.run(time.Second)
+	c.Run(time.Second)
 	if n := len(c.leaks()); n != 3*len(refs) {
 		t.Errorf("%d orphans at three nodes", n)
 	}
@@ -575,7 +575,7 @@ func versionOverwritten(c *testCluster) error {
 	}
 	c.together(write(0, "first", Condition{Absent: true}), write(roundTrip*5/4, "b", Condition{}),
 		write(roundTrip*5/4, "c", Condition{}))
-	c.run(time.Second)
+	c.Run(time.Second)
 	c.isolate(c.nodes[0])
 	if got := c.nodes[1].version("k", name); got != "first" {
 		return fmt.Errorf("the first version is %.80q", got)

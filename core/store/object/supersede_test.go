@@ -17,7 +17,7 @@ import (
 
 // batch is a version of an object as it travels, with its payload.
 func (n *testNode) batch(k Key, v version, data []byte) (rows []replica.Row) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	payload, err := n.store.rows.contents.Row(contentSort([]byte(k), block.Owner(v.ID), 0),
 		contentRow{Data: data})
 	if data != nil {
@@ -25,14 +25,14 @@ func (n *testNode) batch(k Key, v version, data []byte) (rows []replica.Row) {
 	}
 	row, failed := n.store.rows.objects.Row([]byte(k), objectRow{Winner: v})
 	if err = errors.Join(err, failed); err != nil {
-		n.c.t.Fatal(err)
+		n.c.T.Fatal(err)
 	}
 	return append(rows, row)
 }
 
 // merge applies an object version, with its payload, to one node alone, as a coordinator's late batch would.
 func (n *testNode) merge(k Key, v version, data []byte) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		return n.local.Update(ctx, func(w kv.Writer) error {
 			return n.tables.ApplyIn(w, pkOf(testBucket), n.batch(k, v, data))
@@ -106,7 +106,7 @@ func TestReadRepair(t *testing.T) {
 	a, b, late := c.nodes[0], c.nodes[1], c.nodes[2]
 	both := func(data []byte) {
 		a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
-		c.run(time.Second)
+		c.Run(time.Second)
 	}
 	both([]byte("one"))
 	late.crash()
@@ -119,12 +119,12 @@ func TestReadRepair(t *testing.T) {
 	late.boot()
 	b.wants("k", []byte("two"))
 	b.wants("new", []byte("n"))
-	c.run(10 * time.Second)
+	c.Run(10 * time.Second)
 	c.lingering()
 	if got, want := late.rows().objects["k"].Winner.ID, a.rows().objects["k"].Winner.ID; got != want {
 		t.Errorf("the node that was down has version %v, the others %v", got, want)
 	}
-	if err := c.model.Isolate(a.name); err != nil {
+	if err := c.Model.Isolate(a.Name); err != nil {
 		t.Fatal(err)
 	}
 	late.wants("k", []byte("two"))
@@ -156,25 +156,25 @@ func TestSpeculation(t *testing.T) {
 	a, stale := c.nodes[0], c.nodes[2]
 	first, second := content(1, 80*kib), content(2, 90*kib)
 	a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", first); return err })
-	c.run(time.Second)
+	c.Run(time.Second)
 	read := func(want []byte) time.Duration {
-		start := c.s.Now()
+		start := c.Sched.Now()
 		stale.wants("k", want)
-		return (c.s.Now() - start + roundTrip/2) / roundTrip
+		return (c.Sched.Now() - start + roundTrip/2) / roundTrip
 	}
 	read(first) // opens the connections
-	if trips := read(first); trips != 1 || c.s.Sometimes()["guessed block was right"] != 2 {
-		t.Errorf("%d round trips, guesses %v", trips, c.s.Sometimes())
+	if trips := read(first); trips != 1 || c.Sched.Sometimes()["guessed block was right"] != 2 {
+		t.Errorf("%d round trips, guesses %v", trips, c.Sched.Sometimes())
 	}
-	if err := c.model.Isolate(stale.name); err != nil {
+	if err := c.Model.Isolate(stale.Name); err != nil {
 		t.Fatal(err)
 	}
 	a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", second); return err })
-	c.run(time.Minute)
-	c.model.Clear()
-	c.run(10 * time.Second)
+	c.Run(time.Minute)
+	c.Model.Clear()
+	c.Run(10 * time.Second)
 	read(second)
-	if c.s.Sometimes()["guessed block was right"] != 2 {
+	if c.Sched.Sometimes()["guessed block was right"] != 2 {
 		t.Error("a guess about an older version was used")
 	}
 	c.quiet()
@@ -188,7 +188,7 @@ func TestLateLoser(t *testing.T) {
 		_, err := put(ctx, s, "k", content(1, 50*kib))
 		return err
 	})
-	c.run(time.Second)
+	c.Run(time.Second)
 	n.merge("k", version{ID: VersionID{1}, Stamp: 1, State: complete, Size: 1, Inline: true}, []byte("x"))
 	c.lingering()
 }
@@ -272,7 +272,7 @@ func TestCopies(t *testing.T) {
 			t.Fatal("the block is not where it should be")
 		}
 	}
-	if err := copyTo("large", "healed", nil); err != nil || c.s.Sometimes()["reference needed a body"] == 0 {
+	if err := copyTo("large", "healed", nil); err != nil || c.Sched.Sometimes()["reference needed a body"] == 0 {
 		t.Errorf("copy with damaged replicas: %v", err)
 	}
 	c.nodes[1].wants("healed", large)

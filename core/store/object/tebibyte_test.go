@@ -45,9 +45,9 @@ func liveHuge(t testing.TB, parts int) {
 	o := &hugeObject{c.upload("huge"), content(1, block.SizeMax), content(2, block.SizeMax),
 		make([]PartRef, parts)}
 	step := func(name string, f func(context.Context, *Store) error) {
-		began := a.env.Now()
+		began := a.Env.Now()
 		a.must(f)
-		t.Logf("%s: %v of simulated time", name, (a.env.Now() - began).Round(time.Millisecond))
+		t.Logf("%s: %v of simulated time", name, (a.Env.Now() - began).Round(time.Millisecond))
 	}
 	late.crash()
 	step("upload", o.putParts)
@@ -65,13 +65,13 @@ func liveHuge(t testing.TB, parts int) {
 	for _, n := range c.nodes {
 		n.start()
 	}
-	c.run(10 * time.Minute)
+	c.Run(10 * time.Minute)
 	late.wantsLists(parts + 1) // and that of the blocks' own object
 	late.must(o.readInto(parts / 2))
 
 	step("deletion", func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, o.k) })
 	c.settle()
-	c.run(time.Duration(2*parts) * roundTrip) // references go one after another
+	c.Run(time.Duration(2*parts) * roundTrip) // references go one after another
 	for _, n := range c.nodes {
 		n.wantsLists(1)
 	}
@@ -127,11 +127,11 @@ func (o *hugeObject) readInto(part int) func(context.Context, *Store) error {
 
 // wantsLists expects that a node has so many segments of block lists.
 func (n *testNode) wantsLists(want int) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	n.must(func(_ context.Context, s *Store) error {
 		return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
 			if got := len(s.rows.contents.Sorts(r, nil, nil)); got != want {
-				return fmt.Errorf("%s has %d block lists, want %d", n.name, got, want)
+				return fmt.Errorf("%s has %d block lists, want %d", n.Name, got, want)
 			}
 			return nil
 		})

@@ -20,21 +20,21 @@ import (
 
 // rot turns over a bit of a row of the node's store.
 func (n *testNode) rot(id replica.ID, sort []byte) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	p := layout.PrefixOf(pkOf(testBucket))
 	key := slices.Concat([]byte{rowkey.First, byte(p >> 8), byte(p), byte(id)}, pkOf(testBucket), sort)
 	was := n.kv.Reader().Get(key)
 	draws := []uint64{0, 77} // the first record from key on, and the bit
 	n.kv.FlipBitFrom(key, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })
 	if bytes.Equal(was, n.kv.Reader().Get(key)) {
-		n.c.t.Fatalf("%s: table %d, row %x did not rot", n.name, id, sort)
+		n.c.T.Fatalf("%s: table %d, row %x did not rot", n.Name, id, sort)
 	}
 }
 
 // mend has the node find its rotten rows, and waits until they are repaired.
 func (n *testNode) mend() {
 	n.tables.StartScrub()
-	n.c.run(3 * time.Minute)
+	n.c.Run(3 * time.Minute)
 }
 
 // object completes a multipart upload of a key of two parts, and leaves a third one over.
@@ -81,7 +81,7 @@ func TestStoryRottenRowLeavesNothing(t *testing.T) {
 			_, err := put(ctx, s, "one", []byte("new"))
 			return err
 		})
-		c.run(20 * time.Second)
+		c.Run(20 * time.Second)
 		late.must(func(context.Context, *Store) error {
 			return late.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
 				start, end := partsRange("aborted", aborted, 0, PartMax)
@@ -132,7 +132,7 @@ func TestStoryRottenPayloadOfOne(t *testing.T) {
 			_, err := put(ctx, s, "k", []byte("acknowledged"))
 			return err
 		})
-		c.run(20 * time.Second)
+		c.Run(20 * time.Second)
 		c.isolate(late)
 		before := late.rows().objects["k"].Winner.ID
 		err := late.do(func(ctx context.Context, s *Store) error {
@@ -148,7 +148,7 @@ func TestStoryRottenPayloadOfOne(t *testing.T) {
 			late.rot(replica.Object, []byte("k"))
 		}
 		late.tables.StartScrub()
-		c.run(time.Second)
+		c.Run(time.Second)
 		c.heal()
 		late.mend()
 		c.settle()
@@ -169,15 +169,15 @@ func TestStoryRowSpreadsWithItsPayload(t *testing.T) {
 			_, err := put(ctx, s, "k", []byte("acknowledged"))
 			return err
 		})
-		c.run(time.Second)
-		id, far := VersionID{9}, hlc.At(a.env.Wall()).Add(time.Hour)
+		c.Run(time.Second)
+		id, far := VersionID{9}, hlc.At(a.Env.Wall()).Add(time.Hour)
 		lonely.merge("k", version{ID: id, Stamp: far, State: complete, Size: 1, Inline: true},
 			[]byte("y"))
 		a.must(func(ctx context.Context, s *Store) error {
 			_, err := s.Head(ctx, testBucket, "k", "")
 			return err
 		})
-		c.run(time.Second)
+		c.Run(time.Second)
 		lonely.rot(replica.Content, contentSort([]byte("k"), block.Owner(id), 0))
 		for _, n := range c.nodes {
 			n.tables.Start()
@@ -206,18 +206,18 @@ func TestStoryRottenRowBesideAnUpload(t *testing.T) {
 		}
 		return err
 	})
-	told, uploaded := rt.NewFuture[struct{}](a.env), false
-	a.env.Go("slow part", func() {
-		_, err := a.store.PutPart(a.env.Background(), testBucket, "k", id, 1, int64(len(data)),
+	told, uploaded := rt.NewFuture[struct{}](a.Env), false
+	a.Env.Go("slow part", func() {
+		_, err := a.store.PutPart(a.Env.Background(), testBucket, "k", id, 1, int64(len(data)),
 			slowBody{bytes.NewReader(data), told})
 		uploaded = err == nil
 	})
-	c.run(10 * time.Second)
+	c.Run(10 * time.Second)
 	b.rot(replica.Object, []byte("k"))
 	b.tables.StartScrub()
-	c.run(30 * time.Second)
-	a.env.Go("go on", func() { told.Set(struct{}{}, nil) })
-	if err := c.s.RunUntil(time.Minute, func() bool { return uploaded }); err != nil {
+	c.Run(30 * time.Second)
+	a.Env.Go("go on", func() { told.Set(struct{}{}, nil) })
+	if err := c.Sched.RunUntil(time.Minute, func() bool { return uploaded }); err != nil {
 		t.Fatal(err)
 	}
 	c.settle()

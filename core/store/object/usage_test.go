@@ -11,7 +11,7 @@ import (
 // uses demands that all nodes give the same usage of the test bucket, from the replicas and from their own
 // rows. The metadata charge must be that of a recount.
 func (c *testCluster) uses(when string, want Usage) {
-	c.t.Helper()
+	c.T.Helper()
 	for _, n := range c.nodes {
 		n.must(func(ctx context.Context, s *Store) error {
 			recount, err := s.Holdings()
@@ -25,7 +25,7 @@ func (c *testCluster) uses(when string, want Usage) {
 			}
 			here, ok, failed := s.UsageHere(testBucket)
 			if failed == nil && (!ok || here != want) {
-				failed = fmt.Errorf("%s, %s counts %+v (%v), want %+v", when, n.name, here, ok, want)
+				failed = fmt.Errorf("%s, %s counts %+v (%v), want %+v", when, n.Name, here, ok, want)
 			}
 			return errors.Join(err, failed)
 		})
@@ -41,13 +41,13 @@ func TestUsage(t *testing.T) {
 		t.Helper()
 		step++
 		c.nodes[step%3].must(f)
-		c.run(5 * time.Second)
+		c.Run(5 * time.Second)
 		c.uses("after "+what, want)
 		n := c.nodes[(step+1)%3]
 		n.crash()
 		n.boot()
 		n.start()
-		c.run(5 * time.Second)
+		c.Run(5 * time.Second)
 		c.uses("after "+what+" and a crash", want)
 	}
 	write := func(k Key, size int) func(context.Context, *Store) error {

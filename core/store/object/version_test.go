@@ -20,18 +20,18 @@ import (
 )
 
 // setVersioning changes the versioning of the test bucket at all nodes. Later requests do not know it.
-func (c *testCluster) setVersioning(as bucket.Versioning) { c.t.Helper(); c.setBucket(as, 0) }
+func (c *testCluster) setVersioning(as bucket.Versioning) { c.T.Helper(); c.setBucket(as, 0) }
 
 // setBucket is setVersioning that also says who takes the changes.
 func (c *testCluster) setBucket(as bucket.Versioning, consumers bucket.Consumer) {
-	c.t.Helper()
+	c.T.Helper()
 	value, err := codec.Marshal(struct {
 		Count      uint64            `cbor:"1,keyasint"`
 		Versioning bucket.Versioning `cbor:"4,keyasint"`
 		Consumers  bucket.Consumer   `cbor:"5,keyasint"`
-	}{uint64(c.s.Now()), as, consumers})
+	}{uint64(c.Sched.Now()), as, consumers})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	for _, n := range c.nodes {
 		n.must(func(ctx context.Context, _ *Store) error {
@@ -43,7 +43,7 @@ func (c *testCluster) setBucket(as bucket.Versioning, consumers bucket.Consumer)
 
 // writes stores an object and returns the name of its version.
 func (n *testNode) writes(k Key, data string) (version string) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		i, err := put(ctx, s, k, []byte(data))
 		version = i.VersionName
@@ -54,7 +54,7 @@ func (n *testNode) writes(k Key, data string) (version string) {
 
 // removes deletes an object or a version, and returns the version that it names.
 func (n *testNode) removes(k Key, version string) (r Removed) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		r = s.Remove(ctx, plainBucket, []Removal{{Key: k, Version: version}})[0]
 		return r.Err
@@ -64,7 +64,7 @@ func (n *testNode) removes(k Key, version string) (r Removed) {
 
 // version reads a version of an object: its content, or an error in words.
 func (n *testNode) version(k Key, version string) (text string) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	err := n.do(func(ctx context.Context, s *Store) error {
 		o, err := s.Get(ctx, testBucket, k, GetOptions{Version: version})
 		if err != nil {
@@ -89,7 +89,7 @@ func (n *testNode) version(k Key, version string) (text string) {
 
 // versions lists all versions in pages, in words: key, size, and what it is.
 func (n *testNode) versions(q VersionsQuery) string {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	var all []string
 	n.must(func(ctx context.Context, s *Store) error {
 		for range 1000 {
@@ -123,20 +123,20 @@ func (n *testNode) versions(q VersionsQuery) string {
 
 // lists compares the versions of everything, in pages of several sizes.
 func (n *testNode) lists(want string) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	for _, size := range []int{1, 2, 3, PageMax} {
 		if got := n.versions(VersionsQuery{Max: size}); got != want {
-			n.c.t.Errorf("pages of %d: %s\nwant %s", size, got, want)
+			n.c.T.Errorf("pages of %d: %s\nwant %s", size, got, want)
 		}
 	}
 }
 
 // expect compares what a node reads of versions.
 func (n *testNode) expect(k Key, want ...string) {
-	n.c.t.Helper()
+	n.c.T.Helper()
 	for i := 0; i < len(want); i += 2 {
 		if got := n.version(k, want[i]); got != want[i+1] {
-			n.c.t.Errorf("version %q of %s: %.80q, want %.80q", want[i], k, got, want[i+1])
+			n.c.T.Errorf("version %q of %s: %.80q, want %.80q", want[i], k, got, want[i+1])
 		}
 	}
 }
@@ -263,19 +263,19 @@ func TestListedVersions(t *testing.T) {
 
 // together runs functions at the same time, on one node after the other.
 func (c *testCluster) together(all ...func(context.Context, *Store) error) {
-	c.t.Helper()
+	c.T.Helper()
 	left := len(all)
 	for i, f := range all {
 		n := c.nodes[i%len(c.nodes)]
-		n.env.Go("test", func() {
-			if err := f(n.env.Background(), n.store); err != nil {
-				c.t.Errorf("%d: %v", i, err)
+		n.Env.Go("test", func() {
+			if err := f(n.Env.Background(), n.store); err != nil {
+				c.T.Errorf("%d: %v", i, err)
 			}
 			left--
 		})
 	}
-	if err := c.s.RunUntil(time.Hour, func() bool { return left == 0 }); err != nil {
-		c.t.Fatal(err)
+	if err := c.Sched.RunUntil(time.Hour, func() bool { return left == 0 }); err != nil {
+		c.T.Fatal(err)
 	}
 }
 
@@ -321,7 +321,7 @@ func TestVersionsInARace(t *testing.T) {
 		c.together(removing("k", names[0]), removing("k", names[1]))
 		a.expect("k", "", "-")
 		a.lists("")
-		c.run(time.Second)
+		c.Run(time.Second)
 		c.lingering()
 	}
 }
@@ -340,7 +340,7 @@ func TestStampedAgain(t *testing.T) {
 			n.merge(k, ahead, nil)
 		}
 		name := a.writes(k, data)
-		c.run(time.Second)
+		c.Run(time.Second)
 		a.expect(k, "", data, name, data)
 		if got, want := a.versions(VersionsQuery{Prefix: string(k), Max: 9}), fmt.Sprintf("%s:%d*", k,
 			size); got != want {
@@ -382,7 +382,7 @@ func TestRoundsOfVersions(t *testing.T) {
 	c.setVersioning(bucket.Versioned)
 	a := c.nodes[0]
 	name := a.writes("k", "x")
-	c.run(time.Second)
+	c.Run(time.Second)
 	for what, f := range map[string]func(context.Context, *Store) error{
 		"write": func(ctx context.Context, s *Store) error {
 			_, err := putWith(ctx, s, versionedBucket, "k", []byte("y"), WriteOptions{})
@@ -394,9 +394,9 @@ func TestRoundsOfVersions(t *testing.T) {
 			return err
 		},
 	} {
-		begun := c.s.Now()
+		begun := c.Sched.Now()
 		a.must(f)
-		if took := c.s.Now() - begun; took > roundTrip*5/4 {
+		if took := c.Sched.Now() - begun; took > roundTrip*5/4 {
 			t.Errorf("%s: %v", what, took)
 		}
 	}
@@ -494,8 +494,8 @@ func TestLevelsOfVersions(t *testing.T) {
 	a.writes("k", "new")
 	a.writes("gone", "x")
 	gone := a.removes("gone", "").Version
-	c.model.Clear()
-	c.run(time.Second)
+	c.Model.Clear()
+	c.Run(time.Second)
 	for _, level := range []table.Consistency{table.ReadAfterWrite, table.Monotonic} {
 		late.must(func(ctx context.Context, s *Store) error {
 			ctx = table.WithConsistency(ctx, level)

@@ -17,7 +17,7 @@ func TestAfterRunsWhenCancelledDuringCommit(t *testing.T) {
 	n, ran := c.nodes[0], false
 	n.commit = time.Minute
 	c.do(n, func(ctx context.Context) {
-		ctx, cancel := n.env.WithTimeout(ctx, time.Second)
+		ctx, cancel := n.Env.WithTimeout(ctx, time.Second)
 		defer cancel()
 		err := n.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
 			rows(markPK).After(func() { ran = true })
@@ -39,12 +39,12 @@ func TestApplyDoesNotWaitForASlowCommit(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.do(n, func(ctx context.Context) {
-		short, cancel := n.env.WithTimeout(ctx, time.Second)
+		short, cancel := n.Env.WithTimeout(ctx, time.Second)
 		defer cancel()
 		if err := n.tables.Apply(short, markPK, []replica.Row{row}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want the deadline's error", err)
 		}
-		n.env.Sleep(ctx, n.commit)
+		n.Env.Sleep(ctx, n.commit)
 	})
 	if rows := c.local(n, n.lists, markPK); len(rows) != 1 {
 		t.Errorf("stored %v", rows)
@@ -60,8 +60,8 @@ func TestWriteIfCallsNothingAfterItReturned(t *testing.T) {
 	}
 	n, returned := c.nodes[0], false
 	c.do(n, func(ctx context.Context) {
-		request, cancel := n.env.WithCancel(ctx)
-		c.s.After(roundTrip/2, cancel)
+		request, cancel := n.Env.WithCancel(ctx)
+		c.Sched.After(roundTrip/2, cancel)
 		_, err := n.tables.WriteIf(request, Conditional{Subject: "lock", Row: lockRow, ID: [16]byte{9},
 			Judge: func(*Fetched) error {
 				if returned {
@@ -76,6 +76,6 @@ func TestWriteIfCallsNothingAfterItReturned(t *testing.T) {
 		if returned = true; !errors.Is(err, quorum.ErrUnknown) {
 			t.Errorf("got %v, want an unknown outcome", err)
 		}
-		n.env.Sleep(ctx, replica.WriteTimeout)
+		n.Env.Sleep(ctx, replica.WriteTimeout)
 	})
 }

@@ -8,18 +8,15 @@ import (
 	"time"
 
 	"granary/core/cluster/migration"
-	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
-	"granary/core/lib/job"
 	"granary/core/lib/kv/memkv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
-	"granary/netsim"
 	simnet "granary/sim/net"
-	"granary/sim/sched"
+	"granary/sim/testcluster"
 )
 
 // roundTrip is the round trip time between any two nodes of a testCluster.
@@ -27,21 +24,16 @@ const roundTrip = 100 * time.Millisecond
 
 // testCluster has three nodes in three zones. Each has a replica of everything.
 type testCluster struct {
-	t     *testing.T
-	s     *sched.Sched
-	model *netsim.Model
+	*testcluster.Cluster
 	nodes []*testNode
-	view  migration.View
 	// views, if not nil, returns the views instead of view. learn, if not nil, is called to fetch newer ones.
 	views func(layout.Prefix) (migration.View, error)
 	learn func()
 }
 
 type testNode struct {
-	name   string
-	env    *sched.Env
+	*testcluster.Host
 	tables *Tables
-	jobs   *job.Registry
 	marks  *replica.Table[mark]
 	lists  *replica.Table[mark]
 	cells  *replica.Table[cell]
@@ -54,98 +46,45 @@ type testNode struct {
 	commit time.Duration // how long a commit of the store takes
 }
 
-// topologyOf is a Topology that never changes.
+// topologyOf lets a test replace the views and observe calls of Learn.
 type topologyOf struct {
-	c    *testCluster
-	self rt.NodeID
+	testcluster.Topology
+	c *testCluster
 }
 
 func (o topologyOf) View(p layout.Prefix) (migration.View, error) {
 	if o.c.views != nil {
 		return o.c.views(p)
 	}
-	return o.c.view, nil
+	return o.c.View, nil
 }
-func (o topologyOf) EachView(f func(first, last layout.Prefix, v migration.View)) {
-	f(0, 0xffff, o.c.view)
-}
-func (o topologyOf) GlobalView() (migration.View, error)  { return o.c.view, nil }
-func (o topologyOf) HedgeDelay([]rt.NodeID) time.Duration { return 3 * roundTrip }
-func (o topologyOf) Describe(id rt.NodeID) string         { return id.Short() }
 func (o topologyOf) Learn(context.Context, rt.NodeID) error {
 	if o.c.learn != nil {
 		o.c.learn()
 	}
 	return nil
 }
-func (o topologyOf) Nearest(ids []rt.NodeID) []rt.NodeID {
-	ids = slices.Clone(ids)
-	slices.SortStableFunc(ids, func(a, b rt.NodeID) int {
-		switch o.self {
-		case a:
-			return -1
-		case b:
-			return 1
-		}
-		return 0
-	})
-	return ids
-}
 
 func newTestCluster(t *testing.T, seed uint64, full bool, mutants ...string) *testCluster {
 	t.Helper()
-	topo := netsim.Regular("flat", 3, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{})
-	model, err := netsim.NewModel(topo)
-	if err != nil {
-		t.Fatal(err)
+	c := &testCluster{Cluster: testcluster.New(t, testcluster.Flat(3, roundTrip), roundTrip,
+		testcluster.Seeded(seed, mutants...), simnet.DefaultOptions())}
+	for _, h := range c.Hosts {
+		c.nodes = append(c.nodes, c.boot(h, full))
 	}
-	options := sched.Options{Seed: seed, Shuffle: seed%2 == 1, YieldPerMille: int(seed%3) * 30,
-		Mutants: mutants}
-	c := &testCluster{t: t, model: model, s: sched.New(options)}
-	t.Cleanup(c.s.Stop)
-	network, err := simnet.New(c.s, model, simnet.DefaultOptions())
-	if err != nil {
-		t.Fatal(err)
-	}
-	var ids []rt.NodeID
-	addrs := map[rt.NodeID]string{}
-	for _, n := range topo.Nodes {
-		id := rpc.Identity{}
-		copy(id.Seed[:], n.Name)
-		peer := simnet.PeerOf(id)
-		ids = append(ids, peer)
-		c.nodes = append(c.nodes, c.boot(network, n.Name, id, addrs, full))
-	}
-	c.view = migration.View{Layout: 1, Live: []layout.Set{layout.Majority(1, ids)}}
 	return c
 }
 
-func (c *testCluster) boot(network *simnet.Net, name string, id rpc.Identity,
-	addrs map[rt.NodeID]string, full bool) *testNode {
-	c.t.Helper()
-	self := simnet.PeerOf(id)
-	n := &testNode{name: name, env: c.s.NewEnv(self, name)}
-	tr, err := network.NewTransport(n.env, name, id)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	addrs[self] = tr.Addr()
-	tr.Admit(func(rt.NodeID) bool { return true })
-	n.env.Go("boot", func() {
+func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
+	n := &testNode{Host: h}
+	n.Boot(func() {
 		n.image = memkv.NewImage()
-		n.store = memkv.Open(n.env, n.image, memkv.Options{
+		n.store = memkv.Open(n.Env, n.image, memkv.Options{
 			Latency: func(int, int64) time.Duration { return n.commit }})
-		clock := hlc.New(n.env, 0, func(context.Context, hlc.Stamp) error { return nil })
-		cfg := rpc.DefaultConfig()
-		cfg.Clock = clock
-		ep := rpc.New(n.env, tr, cfg)
-		ep.SetHooks(rpc.Hooks{Route: func(p rt.NodeID) (rpc.Route, bool) {
-			return rpc.Route{Addr: addrs[p]}, true
-		}, Piggyback: func(bool) []byte { return n.tables.Heartbeat() },
+		n.Endpoint.SetHooks(rpc.Hooks{Route: n.Route, Piggyback: func(bool) []byte { return n.tables.Heartbeat() },
 			OnPiggyback: func(from rt.NodeID, news []byte, asked time.Duration) {
 				n.tables.OnHeartbeat(from, news, asked)
 			}})
-		group := rt.NewGroup(n.env, n.env.Background())
 		reg := &replica.Registry{}
 		def := markDef()
 		def.Global = full
@@ -166,12 +105,12 @@ func (c *testCluster) boot(network *simnet.Net, name string, id rpc.Identity,
 		if full { // it runs its jobs
 			collect = GC{}
 		}
-		n.jobs = job.NewRegistry(n.env)
-		n.tables = New(Config{Env: n.env, Store: n.store, Clock: clock, Topology: topologyOf{c, self},
-			Quorum: quorum.New(n.env, group), Endpoint: ep, Registry: reg, Group: group,
-			Jobs: n.jobs, Room: func() error { return n.full },
+		n.tables = New(Config{Env: n.Env, Store: n.store, Clock: n.Clock,
+			Topology: topologyOf{testcluster.Topology{Host: h}, c},
+			Quorum:   n.Quorum, Endpoint: n.Endpoint, Registry: reg, Group: n.Group,
+			Jobs: n.Jobs, Room: func() error { return n.full },
 			GC:              collect,
-			ComplianceClock: func() time.Duration { return n.env.Now() + n.waited }})
+			ComplianceClock: func() time.Duration { return n.Env.Now() + n.waited }})
 		n.tables.RegisterFetch("row", func(r *replica.Reader, args []byte) ([]replica.Row, error) {
 			row, ok, err := n.marks.GetRow(r, args)
 			if !ok {
@@ -196,28 +135,23 @@ func (c *testCluster) boot(network *simnet.Net, name string, id rpc.Identity,
 		if full {
 			n.tables.Start()
 		}
-		ep.Start()
+		n.Endpoint.Start()
 	})
-	if err := c.s.Run(time.Microsecond); err != nil {
-		c.t.Fatal(err)
-	}
+	c.Run(time.Microsecond)
 	return n
 }
 
 // do runs f as a task of a node, and returns how many round trips it took.
 func (c *testCluster) do(n *testNode, f func(ctx context.Context)) int {
-	c.t.Helper()
-	done, start := false, c.s.Now()
-	n.env.Go("test", func() { f(n.env.Background()); done = true })
-	if err := c.s.RunUntil(time.Hour, func() bool { return done }); err != nil {
-		c.t.Fatal(err)
-	}
-	return int((c.s.Now() - start + roundTrip/2) / roundTrip)
+	c.T.Helper()
+	start := c.Sched.Now()
+	n.Do(f)
+	return int((c.Sched.Now() - start + roundTrip/2) / roundTrip)
 }
 
 // have merges rows into the store of one node.
 func (c *testCluster) have(n *testNode, tab *replica.Table[mark], pk []byte, rows marks) {
-	c.t.Helper()
+	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
 		err := n.tables.Change(ctx, func(of func([]byte) *replica.Tx) error {
 			for _, k := range rows.keys() {
@@ -228,7 +162,7 @@ func (c *testCluster) have(n *testNode, tab *replica.Table[mark], pk []byte, row
 			return nil
 		})
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	})
 }
@@ -249,7 +183,7 @@ func keyOf[T any](tab *replica.Table[T], sort string) []byte {
 
 // local returns the rows of one node.
 func (c *testCluster) local(n *testNode, tab *replica.Table[mark], pk []byte) marks {
-	c.t.Helper()
+	c.T.Helper()
 	all := marks{}
 	c.do(n, func(context.Context) {
 		err := n.tables.Local(pk, func(r *replica.Reader) error {
@@ -259,7 +193,7 @@ func (c *testCluster) local(n *testNode, tab *replica.Table[mark], pk []byte) ma
 			})
 		})
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	})
 	return all
@@ -267,15 +201,15 @@ func (c *testCluster) local(n *testNode, tab *replica.Table[mark], pk []byte) ma
 
 // warm opens every connection.
 func (c *testCluster) warm() {
-	c.t.Helper()
+	c.T.Helper()
 	for _, n := range c.nodes {
 		c.do(n, func(ctx context.Context) {
 			for range 2 {
 				if _, err := ListRows(ctx, n.tables, n.lists, ListRequest{PK: markPK}); err != nil {
-					c.t.Error(err)
+					c.T.Error(err)
 				}
-				if err := n.env.Sleep(ctx, time.Second); err != nil {
-					c.t.Error(err)
+				if err := n.Env.Sleep(ctx, time.Second); err != nil {
+					c.T.Error(err)
 				}
 			}
 		})
@@ -330,7 +264,7 @@ func TestListRowsOverANetwork(t *testing.T) {
 		if len(page.Items) != 3 || page.Rounds != 2 {
 			t.Errorf("after a missed deletion: %d items in %d rounds", len(page.Items), page.Rounds)
 		}
-		if err := c.model.Isolate("b"); err != nil {
+		if err := c.Model.Isolate("b"); err != nil {
 			t.Fatal(err)
 		}
 		if seed != 1 {

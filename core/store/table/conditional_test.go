@@ -129,9 +129,9 @@ var lockModel = porcupine.Model{
 // fight lets clients on all nodes fight for the lock, while clocks are wrong, links are slow and nodes are
 // cut off. plain is whether some take it without a condition. It returns the history.
 func (c *testCluster) fight(level Consistency, plain bool) (history []porcupine.Operation) {
-	random := c.s.Rand("fight")
+	random := c.Sched.Rand("fight")
 	for _, n := range c.nodes {
-		n.env.SetWallOffset(time.Duration(random.Int64N(int64(2 * time.Second))))
+		n.Env.SetWallOffset(time.Duration(random.Int64N(int64(2 * time.Second))))
 	}
 	var seen byte
 	for number := range 40 {
@@ -146,14 +146,14 @@ func (c *testCluster) fight(level Consistency, plain bool) (history []porcupine.
 			in.holder *= byte(random.IntN(2))
 		}
 		fresh := random.IntN(4) > 0
-		c.s.After(time.Duration(random.Int64N(int64(10*time.Second))), func() {
+		c.Sched.After(time.Duration(random.Int64N(int64(10*time.Second))), func() {
 			if in.kind == "take" && fresh {
 				in.expect = seen
 			}
-			n.env.Go("client", func() {
-				ctx, cancel := n.env.WithTimeout(WithConsistency(n.env.Background(), level), 4*time.Second)
+			n.Env.Go("client", func() {
+				ctx, cancel := n.Env.WithTimeout(WithConsistency(n.Env.Background(), level), 4*time.Second)
 				defer cancel()
-				op := porcupine.Operation{ClientId: number, Input: in, Call: int64(c.s.Now())}
+				op := porcupine.Operation{ClientId: number, Input: in, Call: int64(c.Sched.Now())}
 				var out lockOutput
 				var err error
 				switch in.kind {
@@ -164,7 +164,7 @@ func (c *testCluster) fight(level Consistency, plain bool) (history []porcupine.
 				case "force":
 					err = n.force(ctx, in.holder, uint16(number+1))
 				}
-				op.Return = int64(c.s.Now())
+				op.Return = int64(c.Sched.Now())
 				switch {
 				case err == nil && in.kind == "get":
 					seen = out.holder
@@ -183,8 +183,8 @@ func (c *testCluster) fight(level Consistency, plain bool) (history []porcupine.
 		})
 	}
 	c.trouble(random.IntN)
-	if err := c.s.Run(40 * time.Second); err != nil {
-		c.t.Fatal(err)
+	if err := c.Sched.Run(40 * time.Second); err != nil {
+		c.T.Fatal(err)
 	}
 	return history
 }
@@ -193,20 +193,20 @@ func (c *testCluster) fight(level Consistency, plain bool) (history []porcupine.
 func (c *testCluster) trouble(random func(int) int) {
 	fail := func(err error) {
 		if err != nil {
-			c.s.Fail(err)
+			c.Sched.Fail(err)
 		}
 	}
 	millis := func(n int) time.Duration { return time.Duration(random(n)) * time.Millisecond }
 	for range 12 {
-		from, to, at, lasts := c.nodes[random(3)].name, c.nodes[random(3)].name, millis(10_000), millis(3000)
+		from, to, at, lasts := c.nodes[random(3)].Name, c.nodes[random(3)].Name, millis(10_000), millis(3000)
 		if random(3) == 0 {
-			c.s.After(at, func() { fail(c.model.Isolate(from)) })
-			c.s.After(at+lasts, func() { fail(c.model.Rejoin(from)) })
+			c.Sched.After(at, func() { fail(c.Model.Isolate(from)) })
+			c.Sched.After(at+lasts, func() { fail(c.Model.Rejoin(from)) })
 			continue
 		}
 		slow := netsim.Extra{Delay: millis(2000)}
-		c.s.After(at, func() { fail(c.model.Degrade(from, to, slow)) })
-		c.s.After(at+lasts, func() { fail(c.model.Degrade(from, to, netsim.Extra{})) })
+		c.Sched.After(at, func() { fail(c.Model.Degrade(from, to, slow)) })
+		c.Sched.After(at+lasts, func() { fail(c.Model.Degrade(from, to, netsim.Extra{})) })
 	}
 }
 
@@ -230,7 +230,7 @@ func TestConditionalIsLinearizable(t *testing.T) {
 			if got := porcupine.CheckOperationsTimeout(lockModel, history, time.Minute); got != porcupine.Ok {
 				t.Fatalf("%v, plain %v, seed %d: %s: %v", tc.level, tc.plain, seed, got, history)
 			}
-			c.s.Stop()
+			c.Sched.Stop()
 		}
 		t.Logf("%v, plain %v: %d operations, %d times taken", tc.level, tc.plain, ops, taken)
 		if ops < 60*25 || taken < 60*4 {
@@ -244,12 +244,12 @@ func TestConditionalIsLinearizable(t *testing.T) {
 func TestConditionalAcrossPurgeMarks(t *testing.T) {
 	for seed := range uint64(60) {
 		c := newTestCluster(t, seed, false)
-		random, mark := c.s.Rand("purge marks"), c.stamp().Add(-time.Hour)
+		random, mark := c.Sched.Rand("purge marks"), c.stamp().Add(-time.Hour)
 		for i := range 50 {
 			n := c.nodes[random.IntN(3)]
-			c.s.After(time.Duration(i)*200*time.Millisecond, func() {
-				n.env.Go("purge", func() {
-					err := n.tables.AdoptPurge(n.env.Background(), layout.PrefixOf(markPK), mark+hlc.Stamp(i))
+			c.Sched.After(time.Duration(i)*200*time.Millisecond, func() {
+				n.Env.Go("purge", func() {
+					err := n.tables.AdoptPurge(n.Env.Background(), layout.PrefixOf(markPK), mark+hlc.Stamp(i))
 					if err != nil {
 						t.Error(err)
 					}
@@ -260,7 +260,7 @@ func TestConditionalAcrossPurgeMarks(t *testing.T) {
 		if got := porcupine.CheckOperationsTimeout(lockModel, history, time.Minute); got != porcupine.Ok {
 			t.Fatalf("seed %d: %s: %v", seed, got, history)
 		}
-		c.s.Stop()
+		c.Sched.Stop()
 	}
 }
 
@@ -282,12 +282,12 @@ func TestConditionalRounds(t *testing.T) {
 	}
 	take(c.nodes[0], 1, 0, nil, 1)
 	take(c.nodes[1], 2, 0, errHeld, 2) // it has not heard of 1 yet
-	c.run(time.Second)
+	c.Run(time.Second)
 	take(c.nodes[1], 2, 0, errHeld, 1)
 	take(c.nodes[1], 3, 1, nil, 1)
 	take(c.nodes[2], 4, 3, nil, 2) // it has not heard of 3 yet
-	c.run(time.Second)
-	if err := c.model.Isolate("a"); err != nil {
+	c.Run(time.Second)
+	if err := c.Model.Isolate("a"); err != nil {
 		t.Fatal(err)
 	}
 	take(c.nodes[1], 5, 4, nil, 4) // 3 of them are the wait for a
@@ -315,7 +315,7 @@ func TestConditionalMutants(t *testing.T) {
 					level, plain = Monotonic, true
 				}
 				got := porcupine.CheckOperationsTimeout(lockModel, c.fight(level, plain), time.Minute)
-				c.s.Stop()
+				c.Sched.Stop()
 				if got == porcupine.Illegal {
 					t.Logf("noticed by porcupine after %d histories", seed+1)
 					return
@@ -328,7 +328,7 @@ func TestConditionalMutants(t *testing.T) {
 
 // hold merges a plain write of the lock into one replica.
 func (c *testCluster) hold(n *testNode, holder byte) lock {
-	c.t.Helper()
+	c.T.Helper()
 	l := lock{Head: replica.Head{Stamp: c.stamp(), ID: [16]byte{holder}}, Holder: holder}
 	c.transact(n, func(tx *replica.Tx) error { return place(tx, n.locks, "k", l) })
 	return l
@@ -336,20 +336,20 @@ func (c *testCluster) hold(n *testNode, holder byte) lock {
 
 // accept has replicas accept that a holder takes the free lock, as if the coordinator stopped then.
 func (c *testCluster) accept(holder byte, at ...*testNode) {
-	c.t.Helper()
+	c.T.Helper()
 	b := replica.Ballot{Stamp: c.stamp(), ID: [16]byte{holder}}
 	head := replica.State{Gone: true}.Next(0, b.Stamp, b.ID)
 	for _, n := range at {
 		c.do(n, func(ctx context.Context) {
 			row, err := n.locks.Row(lockRow.Sort, lock{Head: head, Holder: holder})
 			if err != nil {
-				c.t.Error(err)
+				c.T.Error(err)
 			}
-			resp, err := n.tables.handleDecide(ctx, n.env.Self(), &replica.Ask{Phase: replica.Accept,
+			resp, err := n.tables.handleDecide(ctx, n.Env.Self(), &replica.Ask{Phase: replica.Accept,
 				Row:    lockRow,
-				Ballot: b, Proposal: &replica.Proposal{Head: head, Rows: []replica.Row{row}}, Plan: c.view.Plan()})
+				Ballot: b, Proposal: &replica.Proposal{Head: head, Rows: []replica.Row{row}}, Plan: c.View.Plan()})
 			if err != nil || !resp.OK {
-				c.t.Errorf("not accepted: %+v, %v", resp, err)
+				c.T.Errorf("not accepted: %+v, %v", resp, err)
 			}
 		})
 	}
@@ -357,11 +357,11 @@ func (c *testCluster) accept(holder byte, at ...*testNode) {
 
 // try has a node take the free lock, and returns whether it succeeded.
 func (c *testCluster) try(n *testNode, holder byte) (taken bool) {
-	c.t.Helper()
+	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
 		_, err := n.take(ctx, holder, 0, uint16(holder)<<8)
 		if taken = err == nil; !taken && !errors.Is(err, errHeld) {
-			c.t.Errorf("holder %d: %v", holder, err)
+			c.T.Errorf("holder %d: %v", holder, err)
 		}
 	})
 	return taken
@@ -369,21 +369,21 @@ func (c *testCluster) try(n *testNode, holder byte) (taken bool) {
 
 // promise has a replica promise a ballot of a coordinator that then stops.
 func (c *testCluster) promise(n *testNode) {
-	c.t.Helper()
+	c.T.Helper()
 	b := replica.Ballot{Stamp: c.stamp().Add(time.Second)}
 	c.do(n, func(ctx context.Context) {
-		resp, err := n.tables.handleDecide(ctx, n.env.Self(), &replica.Ask{Phase: replica.Prepare,
-			Row: lockRow, Ballot: b, Plan: c.view.Plan()})
+		resp, err := n.tables.handleDecide(ctx, n.Env.Self(), &replica.Ask{Phase: replica.Prepare,
+			Row: lockRow, Ballot: b, Plan: c.View.Plan()})
 		if err != nil || !resp.OK {
-			c.t.Errorf("not promised: %+v, %v", resp, err)
+			c.T.Errorf("not promised: %+v, %v", resp, err)
 		}
 	})
 }
 
 func (c *testCluster) cut(name string) {
-	c.t.Helper()
-	if err := c.model.Isolate(name); err != nil {
-		c.t.Fatal(err)
+	c.T.Helper()
+	if err := c.Model.Isolate(name); err != nil {
+		c.T.Fatal(err)
 	}
 }
 
@@ -395,7 +395,7 @@ func rival(t *testing.T, mutant string, play func(c *testCluster) (second bool))
 		if got := play(c); got != (m != "") {
 			t.Errorf("with mutant %q the second one took the lock: %v", m, got)
 		}
-		c.s.Stop()
+		c.Sched.Stop()
 	}
 }
 
@@ -409,8 +409,8 @@ func TestConditionalWriteBack(t *testing.T) {
 	if c.try(c.nodes[1], 2) {
 		t.Error("b took the lock that a has")
 	}
-	c.model.Clear()
-	c.run(5 * time.Second)
+	c.Model.Clear()
+	c.Run(5 * time.Second)
 	c.cut("a")
 	if c.try(c.nodes[2], 3) {
 		t.Error("c took the lock that b was refused")
@@ -437,18 +437,18 @@ func TestConditionalNewStore(t *testing.T) {
 func TestConditionalAfterCollection(t *testing.T) {
 	rival(t, "conditional: creations follow nothing", func(c *testCluster) bool {
 		old := c.hold(c.nodes[0], 1)
-		c.run(time.Minute)
+		c.Run(time.Minute)
 		c.do(c.nodes[0], func(ctx context.Context) {
 			if err := c.nodes[0].force(ctx, 0, 2); err != nil {
 				t.Error(err)
 			}
 		})
-		c.run(time.Minute)
+		c.Run(time.Minute)
 		c.mustCollect(c.nodes[0], c.stamp()-1)
 		if !c.try(c.nodes[0], 3) {
 			t.Error("the lock is not free")
 		}
-		c.run(time.Second)
+		c.Run(time.Second)
 		for _, n := range c.nodes {
 			c.transact(n, func(tx *replica.Tx) error { return place(tx, n.locks, "k", old) })
 		}
@@ -463,20 +463,20 @@ func TestConditionalAfterCollection(t *testing.T) {
 func TestConditionalReachesAll(t *testing.T) {
 	c := newGCCluster(t)
 	a, missed := c.nodes[0], c.nodes[2]
-	c.cut(missed.name)
+	c.cut(missed.Name)
 	c.do(a, func(ctx context.Context) {
 		if _, err := a.take(ctx, 1, 0, 1); err != nil {
 			t.Error(err)
 		}
 	})
-	c.run(time.Minute)
-	c.model.Clear()
+	c.Run(time.Minute)
+	c.Model.Clear()
 	c.do(missed, func(ctx context.Context) {
 		if holder, err := missed.holder(WithConsistency(ctx, Monotonic)); holder != 1 || err != nil {
 			t.Errorf("%d holds it, %v", holder, err)
 		}
 	})
-	c.run(time.Second)
+	c.Run(time.Second)
 	c.do(missed, func(context.Context) {
 		err := missed.tables.Local(markPK, func(r *replica.Reader) error {
 			l, _, err := missed.locks.Get(r, lockRow.Sort)
@@ -501,7 +501,7 @@ func TestConditionalBehindClock(t *testing.T) {
 		c.transact(n, func(tx *replica.Tx) error { return place(tx, n.locks, "k", l) })
 	}
 	for _, late := range []string{"b", "c"} {
-		if err := c.model.Degrade(late, "a", netsim.Extra{Delay: 4 * roundTrip}); err != nil {
+		if err := c.Model.Degrade(late, "a", netsim.Extra{Delay: 4 * roundTrip}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -510,11 +510,11 @@ func TestConditionalBehindClock(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	c.run(time.Second)
+	c.Run(time.Second)
 	for _, n := range c.nodes {
 		c.do(n, func(ctx context.Context) {
 			if holder, err := n.holder(ctx); holder != 2 || err != nil {
-				t.Errorf("%s: %d holds it, %v", n.name, holder, err)
+				t.Errorf("%s: %d holds it, %v", n.Name, holder, err)
 			}
 		})
 	}
@@ -542,7 +542,7 @@ func TestConditionalLeftOpen(t *testing.T) {
 		c := newTestCluster(t, 1, true, mutant)
 		c.warm()
 		c.accept(1, c.nodes[0], c.nodes[2])
-		c.run(30 * time.Second)
+		c.Run(30 * time.Second)
 		open := 0
 		for _, n := range c.nodes {
 			c.do(n, func(context.Context) {
@@ -558,6 +558,6 @@ func TestConditionalLeftOpen(t *testing.T) {
 		if (open > 0) != (mutant != "") {
 			t.Errorf("with mutant %q %d rows are open after half a minute", mutant, open)
 		}
-		c.s.Stop()
+		c.Sched.Stop()
 	}
 }

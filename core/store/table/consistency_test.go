@@ -70,17 +70,17 @@ func (n *testNode) get(ctx context.Context) (byte, error) {
 
 // put merges a cell into one replica.
 func (c *testCluster) put(n *testNode, v cell) {
-	c.t.Helper()
+	c.T.Helper()
 	c.transact(n, func(tx *replica.Tx) error { return place(tx, n.cells, "k", v) })
 }
 
 // transact runs a transaction of one replica.
 func (c *testCluster) transact(n *testNode, f func(*replica.Tx) error) {
-	c.t.Helper()
+	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
 		err := n.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error { return f(rows(markPK)) })
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	})
 }
@@ -122,7 +122,7 @@ func TestMonotonicRead(t *testing.T) {
 			t.Errorf("%v %v: saw %d after %d round trips, want 1 after %d", tc.level, tc.mutant, id, trips,
 				tc.trips)
 		}
-		if err := c.model.Isolate("a"); err != nil { // before repair gets anywhere at the default level
+		if err := c.Model.Isolate("a"); err != nil { // before repair gets anywhere at the default level
 			t.Fatal(err)
 		}
 		if id, _ := read(third); id != tc.after {
@@ -165,7 +165,7 @@ func TestMonotonicAgreed(t *testing.T) {
 			if _, err := c.nodes[0].set(ctx, 1); err != nil {
 				t.Error(err)
 			}
-			if err := c.nodes[0].env.Sleep(ctx, time.Second); err != nil {
+			if err := c.nodes[0].Env.Sleep(ctx, time.Second); err != nil {
 				t.Error(err)
 			}
 		})
@@ -208,7 +208,7 @@ func TestEventualRead(t *testing.T) {
 		t.Errorf("a read %d after %d round trips", id, trips)
 	}
 	for _, zone := range []string{"a", "c"} {
-		if err := c.model.Isolate(zone); err != nil {
+		if err := c.Model.Isolate(zone); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -251,13 +251,13 @@ var registerModel = porcupine.Model{
 // storm lets clients on all nodes set and get one register at a level. Meanwhile clocks are wrong, links are
 // slow and nodes are cut off. It returns the history.
 func (c *testCluster) storm(level Consistency) (history []porcupine.Operation) {
-	random := c.s.Rand("storm")
+	random := c.Sched.Rand("storm")
 	for _, n := range c.nodes {
-		n.env.SetWallOffset(time.Duration(random.Int64N(int64(2 * time.Second))))
+		n.Env.SetWallOffset(time.Duration(random.Int64N(int64(2 * time.Second))))
 	}
 	fail := func(err error) {
 		if err != nil {
-			c.s.Fail(err)
+			c.Sched.Fail(err)
 		}
 	}
 	for number := range 48 {
@@ -265,18 +265,18 @@ func (c *testCluster) storm(level Consistency) (history []porcupine.Operation) {
 		if number%2 == 0 {
 			id = byte(number/2 + 1)
 		}
-		c.s.After(time.Duration(random.Int64N(int64(10*time.Second))), func() {
-			n.env.Go("client", func() {
-				ctx, cancel := n.env.WithTimeout(WithConsistency(n.env.Background(), level), 2*time.Second)
+		c.Sched.After(time.Duration(random.Int64N(int64(10*time.Second))), func() {
+			n.Env.Go("client", func() {
+				ctx, cancel := n.Env.WithTimeout(WithConsistency(n.Env.Background(), level), 2*time.Second)
 				defer cancel()
-				op := porcupine.Operation{ClientId: number, Input: registerInput{id}, Call: int64(c.s.Now())}
+				op := porcupine.Operation{ClientId: number, Input: registerInput{id}, Call: int64(c.Sched.Now())}
 				var err error
 				if id == 0 {
 					op.Output, err = n.get(ctx)
 				} else {
 					_, err = n.set(ctx, id)
 				}
-				op.Return = int64(c.s.Now())
+				op.Return = int64(c.Sched.Now())
 				switch {
 				case err == nil:
 				case id == 0 || !errors.Is(err, quorum.ErrUnknown):
@@ -289,20 +289,20 @@ func (c *testCluster) storm(level Consistency) (history []porcupine.Operation) {
 		})
 	}
 	for range 14 {
-		from, to := c.nodes[random.IntN(3)].name, c.nodes[random.IntN(3)].name
+		from, to := c.nodes[random.IntN(3)].Name, c.nodes[random.IntN(3)].Name
 		at := time.Duration(random.Int64N(int64(10 * time.Second)))
 		lasts := time.Duration(random.Int64N(int64(3 * time.Second)))
 		if random.IntN(3) == 0 {
-			c.s.After(at, func() { fail(c.model.Isolate(from)) })
-			c.s.After(at+lasts, func() { fail(c.model.Rejoin(from)) })
+			c.Sched.After(at, func() { fail(c.Model.Isolate(from)) })
+			c.Sched.After(at+lasts, func() { fail(c.Model.Rejoin(from)) })
 			continue
 		}
 		slow := netsim.Extra{Delay: time.Duration(random.Int64N(int64(2 * time.Second)))}
-		c.s.After(at, func() { fail(c.model.Degrade(from, to, slow)) })
-		c.s.After(at+lasts, func() { fail(c.model.Degrade(from, to, netsim.Extra{})) })
+		c.Sched.After(at, func() { fail(c.Model.Degrade(from, to, slow)) })
+		c.Sched.After(at+lasts, func() { fail(c.Model.Degrade(from, to, netsim.Extra{})) })
 	}
-	if err := c.s.Run(30 * time.Second); err != nil {
-		c.t.Fatal(err)
+	if err := c.Sched.Run(30 * time.Second); err != nil {
+		c.T.Fatal(err)
 	}
 	return history
 }
@@ -342,7 +342,7 @@ func TestMonotonicMutants(t *testing.T) {
 			for seed := range uint64(400) {
 				c := newTestCluster(t, seed, false, tc.mutant)
 				got := porcupine.CheckOperationsTimeout(registerModel, c.storm(tc.level), time.Minute)
-				c.s.Stop()
+				c.Sched.Stop()
 				if got == porcupine.Illegal {
 					t.Logf("noticed by porcupine after %d seeds", seed+1)
 					return
@@ -362,13 +362,13 @@ func TestMonotonicReadOfTwo(t *testing.T) {
 		}
 		c := newTestCluster(t, 0, false, mutant)
 		c.warm()
-		c.view.Live = []layout.Set{layout.Majority(1, c.view.Live[0].Nodes[:2])}
+		c.View.Live = []layout.Set{layout.Majority(1, c.View.Live[0].Nodes[:2])}
 		c.put(c.nodes[0], cell{c.stamp(), 1})
 		for at, want := range []byte{1, want} {
 			n := c.nodes[at]
 			c.do(n, func(ctx context.Context) {
 				if id, err := n.get(WithConsistency(ctx, Monotonic)); id != want || err != nil {
-					t.Errorf("mutant %q: %s saw %d, %v, want %d", mutant, n.name, id, err, want)
+					t.Errorf("mutant %q: %s saw %d, %v, want %d", mutant, n.Name, id, err, want)
 				}
 			})
 		}

@@ -34,7 +34,7 @@ func newGCCluster(t *testing.T, mutants ...string) *testCluster {
 
 // group are all nodes, with the prefix of the cells.
 func (c *testCluster) group() gc.Group {
-	return gc.Group{Set: c.view.Live[0], Prefixes: []layout.Prefix{layout.PrefixOf(markPK)}}
+	return gc.Group{Set: c.View.Live[0], Prefixes: []layout.Prefix{layout.PrefixOf(markPK)}}
 }
 
 // collect has a node make a GC round up to a stamp. Then all nodes remove their tombstones.
@@ -51,7 +51,7 @@ func (c *testCluster) drop(at []*testNode) {
 			n.waited += time.Hour
 			c.do(n, func(ctx context.Context) {
 				if err := n.tables.collector.Purge(ctx, layout.PrefixOf(markPK)); err != nil {
-					c.t.Error(err)
+					c.T.Error(err)
 				}
 			})
 		}
@@ -60,30 +60,23 @@ func (c *testCluster) drop(at []*testNode) {
 
 // must is collect without an error.
 func (c *testCluster) mustCollect(n *testNode, at hlc.Stamp) {
-	c.t.Helper()
+	c.T.Helper()
 	if err := c.collect(n, at); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
 // write is a write of the cell that succeeds.
 func (c *testCluster) write(n *testNode, id byte) (stamp hlc.Stamp) {
-	c.t.Helper()
+	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
 		var err error
 		if stamp, err = n.set(ctx, id); err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	})
-	c.run(time.Second)
+	c.Run(time.Second)
 	return stamp
-}
-
-func (c *testCluster) run(d time.Duration) {
-	c.t.Helper()
-	if err := c.s.Run(d); err != nil {
-		c.t.Fatal(err)
-	}
 }
 
 // holds is the write that a node has in the cell, 0 if there is no row.
@@ -95,7 +88,7 @@ func (c *testCluster) holds(n *testNode) (id byte) {
 			return err
 		})
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	})
 	return id
@@ -117,7 +110,7 @@ func (c *testCluster) gcState(n *testNode) (f replica.GCState) {
 			return err
 		})
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	})
 	return f
@@ -128,16 +121,16 @@ func (c *testCluster) comes(n *testNode, v cell, how writeRequest) (vote quorum.
 	c.do(n, func(ctx context.Context) {
 		row, err := n.cells.Row([]byte("k"), v)
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 			return
 		}
 		how.PK, how.Items = markPK, [][]replica.Row{{row}}
 		if how.Plan == (migration.Plan{}) {
-			how.Plan = c.view.Plan()
+			how.Plan = c.View.Plan()
 		}
-		resp, err := n.tables.handleWrite(ctx, n.env.Self(), &how)
+		resp, err := n.tables.handleWrite(ctx, n.Env.Self(), &how)
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 			return
 		}
 		vote = resp.Answers[0].Vote.vote()
@@ -149,13 +142,13 @@ func (c *testCluster) comes(n *testNode, v cell, how writeRequest) (vote quorum.
 func (c *testCluster) compare(from, with *testNode) {
 	c.do(from, func(ctx context.Context) {
 		if err := from.sync(ctx, with); err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	})
 }
 
 func (n *testNode) sync(ctx context.Context, with *testNode) error {
-	_, err := n.tables.Sync(ctx, with.env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)}, migration.Source{},
+	_, err := n.tables.Sync(ctx, with.Env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)}, migration.Source{},
 		func(context.Context, int) error { return nil })
 	return err
 }
@@ -173,20 +166,20 @@ func (c *testCluster) empty(n *testNode) {
 // while it rests.
 func (c *testCluster) takeOver(n, from *testNode, spans []rowkey.Range) {
 	rests := 0
-	n.env.Go("take over", func() {
-		_, err := n.tables.TakeOver(n.env.Background(), from.env.Self(), spans,
+	n.Env.Go("take over", func() {
+		_, err := n.tables.TakeOver(n.Env.Background(), from.Env.Self(), spans,
 			migration.Source{Fenced: 1, Synced: 1}, func(ctx context.Context, _ int) error {
 				if rests++; rests > 1 {
 					return nil
 				}
-				return n.env.Sleep(ctx, time.Minute)
+				return n.Env.Sleep(ctx, time.Minute)
 			})
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	})
-	if err := c.s.RunUntil(time.Minute, func() bool { return rests > 0 }); err != nil {
-		c.t.Fatal(err)
+	if err := c.Sched.RunUntil(time.Minute, func() bool { return rests > 0 }); err != nil {
+		c.T.Fatal(err)
 	}
 }
 
@@ -197,10 +190,10 @@ func (c *testCluster) resync(n *testNode) {
 			continue
 		}
 		c.do(n, func(ctx context.Context) {
-			_, err := n.tables.TakeOver(ctx, other.env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
+			_, err := n.tables.TakeOver(ctx, other.Env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
 				migration.Source{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
 			if err != nil {
-				c.t.Error(err)
+				c.T.Error(err)
 			}
 		})
 	}
@@ -224,7 +217,7 @@ func endsLater(t *testing.T, mutant string) bool {
 	c := newGCCluster(t, mutant)
 	a, b, away := c.nodes[0], c.nodes[1], c.nodes[2]
 	c.write(a, wiped)
-	c.run(3 * testKeep)
+	c.Run(3 * testKeep)
 	at := c.stamp().Add(-testKeep)
 	c.do(a, func(ctx context.Context) {
 		gc, g := a.tables.collector, c.group()
@@ -232,7 +225,7 @@ func endsLater(t *testing.T, mutant string) bool {
 			t.Error(err)
 		}
 	})
-	if err := c.model.Isolate(away.name); err != nil {
+	if err := c.Model.Isolate(away.Name); err != nil {
 		t.Fatal(err)
 	}
 	c.do(a, func(ctx context.Context) {
@@ -241,8 +234,8 @@ func endsLater(t *testing.T, mutant string) bool {
 	if c.gcState(b).Watermark != at || c.gcState(away).Watermark != 0 {
 		t.Fatalf("no story: %+v, %+v", c.gcState(b), c.gcState(away))
 	}
-	c.model.Clear()
-	c.run(time.Minute)
+	c.Model.Clear()
+	c.Run(time.Minute)
 	c.do(a, func(ctx context.Context) {
 		if err := a.tables.collector.Pass(ctx); err != nil {
 			t.Error(err)
@@ -292,14 +285,14 @@ func TestDeletionMarkersGo(t *testing.T) {
 	if got := c.all(); !slices.Equal(got, []byte{wiped, wiped, wiped}) {
 		t.Fatalf("a young marker: %v", got)
 	}
-	c.run(testKeep * 9 / 8)
+	c.Run(testKeep * 9 / 8)
 	for _, n := range c.nodes {
 		pass(n)
 	}
 	if f := c.gcState(a); f != (replica.GCState{Prefix: f.Prefix}) {
 		t.Fatalf("a GC round for a tombstone that is too young: %+v", f)
 	}
-	c.run(testKeep * 3 / 2)
+	c.Run(testKeep * 3 / 2)
 	for _, n := range c.nodes {
 		pass(n)
 	}
@@ -310,13 +303,13 @@ func TestDeletionMarkersGo(t *testing.T) {
 		if got := c.all(); !slices.Equal(got, []byte{wiped, wiped, wiped}) {
 			t.Fatalf("removed as soon as the watermark rose: %v", got)
 		}
-		c.run(time.Hour / 4)
+		c.Run(time.Hour / 4)
 		for _, n := range c.nodes {
 			pass(n)
 		}
 	}
 	c.put(a, cell{deleted, wiped}) // it has not come to it yet
-	repairs := c.s.Sometimes()["read repair"]
+	repairs := c.Sched.Sometimes()["read repair"]
 	trips := c.do(a, func(ctx context.Context) {
 		if id, err := a.get(WithConsistency(ctx, Monotonic)); err != nil || id != wiped {
 			t.Errorf("read %d, %v", id, err)
@@ -332,11 +325,11 @@ func TestDeletionMarkersGo(t *testing.T) {
 			t.Errorf("in the range: %+v, %v", part, err)
 		}
 	})
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	if trips != 1 || c.holds(c.nodes[1]) != 0 || c.holds(c.nodes[2]) != 0 {
 		t.Errorf("read in %d rounds; now they hold %v", trips, c.all())
 	}
-	if n := c.s.Sometimes()["read repair"] - repairs; n > 0 {
+	if n := c.Sched.Sometimes()["read repair"] - repairs; n > 0 {
 		t.Errorf("%d repairs of what all have known", n)
 	}
 	c.compare(a, c.nodes[1])
@@ -348,11 +341,11 @@ func TestDeletionMarkersGo(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	if got := c.all(); trips != 1 || !slices.Equal(got, []byte{2, 2, 2}) {
 		t.Errorf("written in %d rounds: %v", trips, got)
 	}
-	if c.s.Sometimes()["tombstones went"] == 0 {
+	if c.Sched.Sometimes()["tombstones went"] == 0 {
 		t.Error("nothing was dropped")
 	}
 }
@@ -364,14 +357,14 @@ func TestVotesOnOldRows(t *testing.T) {
 	c := newGCCluster(t)
 	a, b := c.nodes[0], c.nodes[1]
 	deleted := cell{c.write(a, wiped), wiped}
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	c.mustCollect(a, deleted.Stamp+1)
 	if v := c.comes(b, deleted, writeRequest{Back: true}); v != quorum.Newest || c.holds(b) != 0 {
 		t.Errorf("a collected tombstone: %v, holds %d", v, c.holds(b))
 	}
 	old := cell{c.stamp(), 1}
 	c.put(a, old)
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	c.do(a, func(ctx context.Context) {
 		err := a.tables.collector.Close(ctx, c.group(), 7, old.Stamp)
 		if err != nil {
@@ -398,7 +391,7 @@ func TestSurplusForgetsGCState(t *testing.T) {
 	c := newGCCluster(t)
 	n := c.nodes[0]
 	old := c.write(n, 1)
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	c.mustCollect(n, old+1)
 	c.guards(n, migration.Guard{Newest: 2, Synced: 2})
 	c.do(n, func(ctx context.Context) {
@@ -427,7 +420,7 @@ func TestGlobalCopyBringsNoGCState(t *testing.T) {
 		}
 	})
 	c.takeOver(b, a, b.tables.GlobalRanges())
-	c.run(2 * time.Minute)
+	c.Run(2 * time.Minute)
 	c.do(b, func(context.Context) {
 		err := b.store.View(func(r kv.Reader) error {
 			if f, err := replica.ReadGCState(r, p); f.Watermark != hlc.Stamp(0) || err != nil {
@@ -451,7 +444,7 @@ func TestNewRowsReadNoGCState(t *testing.T) {
 	looks := func(v cell, origin replica.Origin) int {
 		counted := &looking{Store: n.store}
 		c.do(n, func(ctx context.Context) {
-			rows := replica.NewStore(replica.StoreConfig{Env: n.env, KV: counted, Clock: n.tables.clock,
+			rows := replica.NewStore(replica.StoreConfig{Env: n.Env, KV: counted, Clock: n.tables.clock,
 				Registry: n.tables.Registry()})
 			row, err := n.cells.Row([]byte("k"), v)
 			if err = errors.Join(err, n.tables.Prepare(ctx), rows.Prepare(ctx)); err != nil {

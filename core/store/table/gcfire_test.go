@@ -36,7 +36,7 @@ type fire struct {
 }
 
 func (f *fire) say(format string, args ...any) {
-	f.log = append(f.log, fmt.Sprintf("%v ", f.s.Now())+fmt.Sprintf(format, args...))
+	f.log = append(f.log, fmt.Sprintf("%v ", f.Sched.Now())+fmt.Sprintf(format, args...))
 }
 
 // sound is a node that is in sync.
@@ -63,12 +63,12 @@ func (f *fire) write() {
 	for stamp := f.stamp().Add(-slow); ; stamp = f.stamp() {
 		v := cell{stamp, id}
 		x, y := f.comes(a, v, writeRequest{}), f.comes(b, v, writeRequest{})
-		f.say("%v written at %s, %s: %v, %v", v, a.name, b.name, x, y)
+		f.say("%v written at %s, %s: %v, %v", v, a.Name, b.Name, x, y)
 		if f.past = append(f.past, v); x == quorum.Newest && y == quorum.Newest {
 			f.last = v
 			return
 		}
-		f.run(time.Millisecond)
+		f.Run(time.Millisecond)
 	}
 }
 
@@ -77,9 +77,9 @@ func (f *fire) read() {
 	n, level := f.sound(), []Consistency{ReadAfterWrite, Monotonic}[f.r.IntN(2)]
 	f.do(n, func(ctx context.Context) {
 		id, err := n.get(WithConsistency(ctx, level))
-		f.say("%s reads %d, %v", n.name, id, err)
+		f.say("%s reads %d, %v", n.Name, id, err)
 		if want := f.last.Write; err != nil || id != want && !(want >= wiped && id == 0) {
-			f.t.Errorf("%s read %d, %v, want %d", n.name, id, err, want)
+			f.T.Errorf("%s read %d, %v, want %d", n.Name, id, err, want)
 		}
 	})
 }
@@ -91,7 +91,7 @@ func (f *fire) again() {
 	}
 	n, v := f.nodes[f.r.IntN(3)], f.past[f.r.IntN(len(f.past))]
 	how := []writeRequest{{}, {Back: true}, {Merge: true}}[f.r.IntN(3)]
-	f.say("%v comes to %s, back %v, merge %v: %v", v, n.name, how.Back, how.Merge, f.comes(n, v, how))
+	f.say("%v comes to %s, back %v, merge %v: %v", v, n.Name, how.Back, how.Merge, f.comes(n, v, how))
 }
 
 // collects makes the next step of a GC round. The watermark need not rise everywhere.
@@ -110,18 +110,18 @@ func (f *fire) collects() {
 	for _, m := range f.nodes {
 		if f.stage == 2 && f.r.IntN(3) > 0 {
 			f.do(m, func(ctx context.Context) {
-				group.Set.Nodes = []rt.NodeID{m.env.Self()}
+				group.Set.Nodes = []rt.NodeID{m.Env.Self()}
 				err := m.tables.collector.Raise(ctx, group, f.round, f.at)
-				f.say("%s raises its watermark: %v", m.name, err)
+				f.say("%s raises its watermark: %v", m.Name, err)
 			})
 			f.drop([]*testNode{m})
 		}
 	}
-	f.say("%s: step %d of GC round %d up to %v: %v", n.name, f.stage, f.round, f.at, err)
+	f.say("%s: step %d of GC round %d up to %v: %v", n.Name, f.stage, f.round, f.at, err)
 	if f.stage = (f.stage + 1) % 3; err != nil {
 		f.stage = 0
 	}
-	f.run(replica.WriteTimeout)
+	f.Run(replica.WriteTimeout)
 }
 
 // loses gives a node an empty store, or one as it was once, in the place of its own.
@@ -141,19 +141,19 @@ func (f *fire) loses() {
 			return nil
 		})
 		if err := errors.Join(err, n.tables.Prepare(ctx)); err != nil {
-			f.t.Error(err)
+			f.T.Error(err)
 		}
 	})
 	f.lost = n
-	f.say("%s loses its store, set back: %v", n.name, image != nil)
-	f.run(replica.WriteTimeout)
+	f.say("%s loses its store, set back: %v", n.Name, image != nil)
+	f.Run(replica.WriteTimeout)
 }
 
 // returns has the lost store in sync again; if there is none, it keeps an image of a store.
 func (f *fire) returns() {
 	if f.lost != nil {
 		f.resync(f.lost)
-		f.say("%s is in sync again", f.lost.name)
+		f.say("%s is in sync again", f.lost.Name)
 		f.lost = nil
 		return
 	}
@@ -167,7 +167,7 @@ func (f *fire) returns() {
 			return nil
 		})
 		if err != nil {
-			f.t.Error(err)
+			f.T.Error(err)
 		}
 	})
 	f.images[n] = image
@@ -200,7 +200,7 @@ func TestCollectionUnderFire(t *testing.T) {
 		for _, n := range f.nodes {
 			f.guards(n, inSync)
 		}
-		f.run(time.Minute)
+		f.Run(time.Minute)
 		for range 100 {
 			if f.step(); t.Failed() {
 				break
@@ -209,7 +209,7 @@ func TestCollectionUnderFire(t *testing.T) {
 		if f.lost != nil {
 			f.returns()
 		}
-		f.run(time.Second)
+		f.Run(time.Second)
 		f.mustCollect(f.nodes[0], f.stamp()-1)
 		want := f.last.Write
 		if want >= wiped {

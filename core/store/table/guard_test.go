@@ -20,10 +20,10 @@ import (
 
 // guards sets the layouts that a node knows.
 func (c *testCluster) guards(n *testNode, g migration.Guard) {
-	c.t.Helper()
+	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
 		if err := n.store.Update(ctx, func(w kv.Writer) error { g.Put(w); return nil }); err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	})
 }
@@ -32,14 +32,14 @@ func (c *testCluster) guards(n *testNode, g migration.Guard) {
 func (c *testCluster) changeLayout(to string) {
 	set := layout.Set{}
 	for i, n := range c.nodes {
-		if strings.Contains(to, n.name[:1]) {
-			set.Nodes = append(set.Nodes, n.env.Self())
+		if strings.Contains(to, n.Name[:1]) {
+			set.Nodes = append(set.Nodes, n.Env.Self())
 		}
 		c.guards(n, migration.Guard{Newest: 2, Synced: uint64(max(0, 1-i))})
 	}
-	old, newest := layout.Majority(1, c.view.Live[0].Nodes[:1]), layout.Majority(2, set.Nodes)
-	c.view = migration.View{Layout: 2, Live: []layout.Set{old, newest}}
-	c.learn = func() { c.view = migration.View{Layout: 2, Live: []layout.Set{newest}} }
+	old, newest := layout.Majority(1, c.View.Live[0].Nodes[:1]), layout.Majority(2, set.Nodes)
+	c.View = migration.View{Layout: 2, Live: []layout.Set{old, newest}}
+	c.learn = func() { c.View = migration.View{Layout: 2, Live: []layout.Set{newest}} }
 }
 
 // retireLayout ends the migration: the new nodes are in sync, and a is read-fenced.
@@ -59,12 +59,12 @@ type change struct {
 
 func newChange(t *testing.T, mutants ...string) *change {
 	c := &change{testCluster: newTestCluster(t, 1, false, mutants...)}
-	ids := c.view.Live[0].Nodes
+	ids := c.View.Live[0].Nodes
 	before, after := layout.Majority(1, ids[:2]), layout.Majority(2, ids[1:])
 	c.before = migration.View{Layout: 1, Live: []layout.Set{before}}
 	c.both = migration.View{Layout: 2, Live: []layout.Set{before, after}}
 	c.after = migration.View{Layout: 2, Live: []layout.Set{after}}
-	c.view = c.before
+	c.View = c.before
 	for _, n := range c.nodes[:2] {
 		c.guards(n, migration.Guard{Newest: 1, Synced: 1})
 	}
@@ -74,14 +74,14 @@ func newChange(t *testing.T, mutants ...string) *change {
 
 // put writes a mark with a view and reports whether it was acknowledged.
 func (c *change) put(v migration.View, name string) (err error) {
-	c.view = v
+	c.View = v
 	n := c.nodes[0]
 	c.do(n, func(ctx context.Context) {
 		item := Item{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
 			row, err := n.marks.Row([]byte(name), mark{Stamp: uint64(s)})
 			return []replica.Row{row}, err
 		}}
-		ctx, cancel := n.env.WithTimeout(ctx, 5*time.Second)
+		ctx, cancel := n.Env.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		_, err = n.tables.WriteOne(ctx, Write{Subject: name, PK: markPK, Items: []Item{item}})
 	})
@@ -91,7 +91,7 @@ func (c *change) put(v migration.View, name string) (err error) {
 // take copies the rows of an old replica to node 2.
 func (c *change) take(from int) (err error) {
 	c.do(c.nodes[2], func(ctx context.Context) {
-		peer := c.nodes[from].env.Self()
+		peer := c.nodes[from].Env.Self()
 		_, err = c.nodes[2].tables.TakeOver(ctx, peer, []rowkey.Range{rowkey.Under(0, 0xffff)},
 			migration.Source{Fenced: 2, Synced: 1}, func(context.Context, int) error { return nil })
 	})
@@ -107,7 +107,7 @@ func (c *change) has(name string) (has bool) {
 			return err
 		})
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	})
 	return has
@@ -186,7 +186,7 @@ func TestReadFence(t *testing.T) {
 		if err := c.put(c.after, "new"); err != nil {
 			t.Fatal(err)
 		}
-		c.view = c.before
+		c.View = c.before
 		var err error
 		found := false
 		c.do(c.nodes[0], func(ctx context.Context) {
@@ -244,7 +244,7 @@ func TestPageAdmitsEveryScan(t *testing.T) {
 					t.Error(err)
 				}
 			}}
-			if _, err := n.tables.handlePage(ctx, n.env.Self(), req); !errors.Is(err, tt.want) {
+			if _, err := n.tables.handlePage(ctx, n.Env.Self(), req); !errors.Is(err, tt.want) {
 				t.Errorf("guard %+v behind the first scan: %v; want %v", tt.then, err, tt.want)
 			}
 		})
@@ -263,8 +263,8 @@ func TestUnsyncedHasNoVote(t *testing.T) {
 		if !c.has("one") {
 			t.Errorf("mutant %q: not stored", mutant)
 		}
-		alone := []rt.NodeID{c.nodes[2].env.Self()}
-		c.view = migration.View{Layout: 2, Live: []layout.Set{layout.Majority(2, alone)}}
+		alone := []rt.NodeID{c.nodes[2].Env.Self()}
+		c.View = migration.View{Layout: 2, Live: []layout.Set{layout.Majority(2, alone)}}
 		var err error
 		c.do(c.nodes[0], func(ctx context.Context) {
 			var f *Fetched

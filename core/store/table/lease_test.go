@@ -18,14 +18,14 @@ import (
 
 // fresh waits for the lease of a node, and returns how many round trips that took.
 func (c *testCluster) fresh(n *testNode) (trips int, err error) {
-	c.t.Helper()
+	c.T.Helper()
 	trips = c.do(n, func(ctx context.Context) { err = n.tables.Fresh(ctx) })
 	return trips, err
 }
 
 // revoke marks a row dead at a majority of the voters, through n.
 func (c *testCluster) revoke(n *testNode, sort string) {
-	c.t.Helper()
+	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
 		row, err := n.lists.Row([]byte(sort), mark{Stamp: 2, Dead: true})
 		if err == nil {
@@ -33,7 +33,7 @@ func (c *testCluster) revoke(n *testNode, sort string) {
 				Items: []Item{{With: []replica.Row{row}}}})
 		}
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	})
 }
@@ -43,12 +43,12 @@ func TestLeaseCostsNothing(t *testing.T) {
 	c := newTestCluster(t, 1, true)
 	c.warm()
 	for range 20 {
-		if err := c.s.Run(3700 * time.Millisecond); err != nil {
+		if err := c.Sched.Run(3700 * time.Millisecond); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range c.nodes {
 			if trips, err := c.fresh(n); err != nil || trips != 0 {
-				t.Errorf("%s: %v after %d round trips", n.name, err, trips)
+				t.Errorf("%s: %v after %d round trips", n.Name, err, trips)
 			}
 		}
 	}
@@ -88,7 +88,7 @@ func TestRevocationIsBounded(t *testing.T) {
 		}
 		c.warm()
 		cut, other := c.nodes[0], c.nodes[1]
-		if err := c.model.Isolate("a"); err != nil {
+		if err := c.Model.Isolate("a"); err != nil {
 			t.Fatal(err)
 		}
 		c.revoke(other, "key")
@@ -102,13 +102,13 @@ func TestRevocationIsBounded(t *testing.T) {
 		if !acts() {
 			t.Error("it refuses at once")
 		}
-		if err := c.s.Run(LeaseFor); err != nil {
+		if err := c.Sched.Run(LeaseFor); err != nil {
 			t.Fatal(err)
 		}
 		if got := acts(); got != (mutant != "") {
 			t.Errorf("mutant %q: after the lease it acts on what was revoked: %v", mutant, got)
 		}
-		if err := c.model.Rejoin("a"); err != nil {
+		if err := c.Model.Rejoin("a"); err != nil {
 			t.Fatal(err)
 		}
 		if mutant != "" {
@@ -122,10 +122,10 @@ func TestRevocationIsBounded(t *testing.T) {
 			if acts() {
 				t.Error("back, and acts on what was revoked")
 			}
-			c.do(cut, func(context.Context) { cut.tables.endpoint.Warm(other.env.Self()) })
+			c.do(cut, func(context.Context) { cut.tables.endpoint.Warm(other.Env.Self()) })
 			_, err := c.fresh(cut)
 			back = err == nil
-			if err := c.s.Run(100 * time.Millisecond); err != nil {
+			if err := c.Sched.Run(100 * time.Millisecond); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -137,32 +137,32 @@ func TestRevocationIsBounded(t *testing.T) {
 func TestLeaseIsOver(t *testing.T) {
 	c := newTestCluster(t, 3, true)
 	c.warm()
-	if err := c.s.Run(2 * time.Second); err != nil {
+	if err := c.Sched.Run(2 * time.Second); err != nil {
 		t.Fatal(err)
 	}
 	n := c.nodes[0]
-	if err := c.model.Isolate("a"); err != nil {
+	if err := c.Model.Isolate("a"); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.s.Run(LeaseFor); err != nil {
+	if err := c.Sched.Run(LeaseFor); err != nil {
 		t.Fatal(err)
 	}
-	start := c.s.Now()
+	start := c.Sched.Now()
 	if _, err := c.fresh(n); !errors.Is(err, quorum.ErrUnavailable) {
 		t.Errorf("when the lease is over: %v", err)
 	}
-	if took := c.s.Now() - start; took < leaseWait/2 || took > leaseWait {
+	if took := c.Sched.Now() - start; took < leaseWait/2 || took > leaseWait {
 		t.Errorf("refused after %v, want not much less than %v", took, leaseWait)
 	}
-	start = c.s.Now()
+	start = c.Sched.Now()
 	if _, err := c.fresh(n); err == nil || !strings.Contains(err.Error(), "2 of 3 replicas needed") {
 		t.Errorf("later: %v", err)
 	}
-	if took := c.s.Now() - start; took > leaseRetry {
+	if took := c.Sched.Now() - start; took > leaseRetry {
 		t.Errorf("later: refused after %v, want at most %v", took, leaseRetry)
 	}
-	c.model.Clear()
-	if err := c.s.Run(leaseRetry); err != nil {
+	c.Model.Clear()
+	if err := c.Sched.Run(leaseRetry); err != nil {
 		t.Fatal(err)
 	}
 	if trips, err := c.fresh(n); err != nil || trips > 8 {
@@ -189,9 +189,9 @@ func TestVotersThatDoNotCount(t *testing.T) {
 			})
 		}
 		for _, other := range c.nodes[1:] {
-			c.do(n, func(context.Context) { n.tables.endpoint.Warm(other.env.Self()) })
+			c.do(n, func(context.Context) { n.tables.endpoint.Warm(other.Env.Self()) })
 		}
-		if err := c.s.Run(2 * LeaseFor); err != nil {
+		if err := c.Sched.Run(2 * LeaseFor); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.fresh(n); !errors.Is(err, quorum.ErrUnavailable) {

@@ -39,7 +39,7 @@ var ways = []struct {
 		return liar.sync(ctx, to)
 	}},
 	{"copy", func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
-		_, err := to.tables.TakeOver(ctx, liar.env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
+		_, err := to.tables.TakeOver(ctx, liar.Env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
 			migration.Source{}, func(context.Context, int) error { return nil })
 		return err
 	}},
@@ -58,13 +58,13 @@ var ways = []struct {
 
 func (n *testNode) writesTo(ctx context.Context, to *testNode, req writeRequest) error {
 	req.PK, req.Plan = markPK, migration.Plan{Newest: 1, Anchor: 1}
-	_, err := methodWrite.Call(ctx, n.tables.endpoint, to.env.Self(), &req)
+	_, err := methodWrite.Call(ctx, n.tables.endpoint, to.Env.Self(), &req)
 	return err
 }
 
 func (n *testNode) asks(ctx context.Context, to *testNode, req replica.Ask) error {
 	req.Row, req.Plan = lockRow, migration.Plan{Newest: 1, Anchor: 1}
-	_, err := methodDecide.Call(ctx, n.tables.endpoint, to.env.Self(), &req)
+	_, err := methodDecide.Call(ctx, n.tables.endpoint, to.Env.Self(), &req)
 	return err
 }
 
@@ -111,7 +111,7 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 		c.compare(b, liar)
 	}
 	for _, link := range [][2]string{{"a", "b"}, {"b", "a"}} { // the member answers first
-		if err := c.model.Degrade(link[0], link[1], netsim.Extra{Delay: roundTrip / 2}); err != nil {
+		if err := c.Model.Degrade(link[0], link[1], netsim.Extra{Delay: roundTrip / 2}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -121,20 +121,20 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 			id++
 			c.do(n, func(ctx context.Context) {
 				if _, err := n.set(ctx, byte(id)); err != nil {
-					t.Errorf("%s: write: %v", n.name, err)
+					t.Errorf("%s: write: %v", n.Name, err)
 				}
 				if got, err := n.get(ctx); got != byte(id) || err != nil {
-					t.Errorf("%s: read %d, want %d: %v", n.name, got, id, err)
+					t.Errorf("%s: read %d, want %d: %v", n.Name, got, id, err)
 				}
 				was, err := n.holder(ctx)
 				if err != nil {
-					t.Errorf("%s: read of the lock: %v", n.name, err)
+					t.Errorf("%s: read of the lock: %v", n.Name, err)
 				}
 				if _, err := n.take(ctx, byte(id), was, id); err != nil {
-					t.Errorf("%s: conditional write: %v", n.name, err)
+					t.Errorf("%s: conditional write: %v", n.Name, err)
 				}
 				if err := n.force(ctx, byte(id), 100+id); err != nil {
-					t.Errorf("%s: write of the lock: %v", n.name, err)
+					t.Errorf("%s: write of the lock: %v", n.Name, err)
 				}
 			})
 		}
@@ -148,20 +148,20 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 	atOnce := map[string]error{}
 	was := byte(id)
 	for i, n := range []*testNode{a, b} {
-		n.env.Go("conditional write", func() {
-			_, atOnce[n.name] = n.take(n.env.Background(), 200+byte(i), was, uint16(200+i))
+		n.Env.Go("conditional write", func() {
+			_, atOnce[n.Name] = n.take(n.Env.Background(), 200+byte(i), was, uint16(200+i))
 		})
 	}
-	c.run(time.Minute)
-	first, second := atOnce[a.name], atOnce[b.name]
+	c.Run(time.Minute)
+	first, second := atOnce[a.Name], atOnce[b.Name]
 	lost := errors.Is(errors.Join(first, second), errHeld)
 	if len(atOnce) != 2 || (first == nil) == (second == nil) || !lost {
 		t.Errorf("two conditional writes at once: %v", atOnce)
 	}
-	if err := c.model.Isolate("c"); err != nil {
+	if err := c.Model.Isolate("c"); err != nil {
 		t.Fatal(err)
 	}
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	write()
 }
 
@@ -192,7 +192,7 @@ func TestRowFromTheFutureWaits(t *testing.T) {
 			}
 			return errors.Join(err, failed)
 		})
-		c.run(2 * time.Minute)
+		c.Run(2 * time.Minute)
 	}
 }
 

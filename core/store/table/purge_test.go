@@ -22,7 +22,7 @@ func TestOfferedTombstoneGoes(t *testing.T) {
 		a, b := c.nodes[0], c.nodes[1]
 		c.write(a, 1)
 		deleted := c.write(a, wiped)
-		c.run(time.Minute)
+		c.Run(time.Minute)
 		c.mustRound(deleted + 1)
 		c.drop(c.nodes[:1])
 		if f := c.gcState(b); f.Watermark <= deleted || f.Purged != 0 || c.holds(b) != wiped {
@@ -52,7 +52,7 @@ func TestOfferedTombstonesGoTogether(t *testing.T) {
 			return err
 		})
 	}
-	c.run(time.Minute)
+	c.Run(time.Minute)
 	c.do(a, func(ctx context.Context) {
 		if err := a.tables.collector.Round(ctx, []gc.Group{c.group()}, deleted+1); err != nil {
 			t.Error(err)
@@ -103,7 +103,7 @@ func TestOneWatermarkWaits(t *testing.T) {
 		if gone := c.gcState(a).Purged >= deleted; gone != (i > 3) || gone != (c.holds(a) == 0) {
 			t.Errorf("after %d quarters of the wait: %+v, and it holds %d", i, c.gcState(a), c.holds(a))
 		}
-		c.run(wait / 4)
+		c.Run(wait / 4)
 	}
 }
 
@@ -116,7 +116,7 @@ func TestTombstoneBehindAWaitingWatermark(t *testing.T) {
 	c.write(a, wiped)
 	c.mustRound(c.stamp() - 1)
 	for range 2 {
-		c.run(testWait)
+		c.Run(testWait)
 		c.do(a, func(ctx context.Context) {
 			if err := a.tables.collector.Pass(ctx); err != nil {
 				t.Error(err)
@@ -130,10 +130,10 @@ func TestTombstoneBehindAWaitingWatermark(t *testing.T) {
 
 // mustRound makes a GC round at the first node.
 func (c *testCluster) mustRound(at hlc.Stamp) {
-	c.t.Helper()
+	c.T.Helper()
 	c.do(c.nodes[0], func(ctx context.Context) {
 		if err := c.nodes[0].tables.collector.Round(ctx, []gc.Group{c.group()}, at); err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	})
 }
@@ -145,16 +145,16 @@ func TestAnswersOfTwoTimes(t *testing.T) {
 		c := newGCCluster(t, mutant)
 		a, b := c.nodes[0], c.nodes[1]
 		c.put(a, cell{c.stamp(), 1})
-		c.run(time.Second)
+		c.Run(time.Second)
 		deleted := cell{c.stamp(), wiped}
 		c.put(b, deleted)
 		c.put(c.nodes[2], deleted)
-		c.run(2 * testKeep)
+		c.Run(2 * testKeep)
 		read := &Fetched{tables: a.tables, rows: map[rowKey]replica.Row{}}
 		answers := func(n *testNode) {
 			c.do(n, func(ctx context.Context) {
-				resp, err := n.tables.handleFetch(ctx, a.env.Self(),
-					&fetchRequest{Name: "cell", PK: markPK, Args: []byte("k"), Plan: c.view.Plan()})
+				resp, err := n.tables.handleFetch(ctx, a.Env.Self(),
+					&fetchRequest{Name: "cell", PK: markPK, Args: []byte("k"), Plan: c.View.Plan()})
 				if err == nil {
 					err = read.joinAll(resp.Rows)
 				}
@@ -177,12 +177,12 @@ func TestAnswersOfTwoTimes(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		b.env.Go("pass", func() {
-			if err := b.tables.collector.Pass(b.env.Background()); err != nil {
+		b.Env.Go("pass", func() {
+			if err := b.tables.collector.Pass(b.Env.Background()); err != nil {
 				t.Error(err)
 			}
 		})
-		c.run(replica.ReadTimeout)
+		c.Run(replica.ReadTimeout)
 		answers(b)
 		got, _, err := Joined(read, a.cells, []byte("k"))
 		if gone := got.Write == wiped; err != nil || gone != (mutant == "") {

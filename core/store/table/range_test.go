@@ -67,7 +67,7 @@ func TestRangeRowsIsTheJoin(t *testing.T) {
 		if !slices.Equal(got, expected) || q.Max == 1000 && trips != 1 {
 			t.Errorf("seed %d: %+v in %d round trips:\n%q, want\n%q", seed, q, trips, got, expected)
 		}
-		if err := c.s.Run(20 * time.Second); err != nil {
+		if err := c.Sched.Run(20 * time.Second); err != nil {
 			t.Fatal(err)
 		}
 		for _, k := range expected {
@@ -188,7 +188,7 @@ func TestNearestRange(t *testing.T) {
 	nearest.Start = []byte("t")
 	c.guards(n, migration.Guard{Newest: 9, ReadFence: 9, Synced: 9})
 	read("[there]", 1, nearest)
-	c.cut(c.nodes[1].name)
+	c.cut(c.nodes[1].Name)
 	read("[there]", 1, nearest)
 }
 
@@ -199,9 +199,9 @@ func TestRangesLearn(t *testing.T) {
 	c.warm()
 	n := c.nodes[0]
 	qs := []RangeRequest{{PK: []byte("p")}, {PK: []byte("q")}}
-	before, after := c.view, c.view
-	before.Live = []layout.Set{layout.Majority(1, c.view.Live[0].Nodes)}
-	after.Layout, after.Live = 2, []layout.Set{layout.Majority(2, c.view.Live[0].Nodes)}
+	before, after := c.View, c.View
+	before.Live = []layout.Set{layout.Majority(1, c.View.Live[0].Nodes)}
+	after.Layout, after.Live = 2, []layout.Set{layout.Majority(2, c.View.Live[0].Nodes)}
 	for _, other := range c.nodes {
 		c.guards(other, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
 	}
@@ -225,12 +225,12 @@ func TestRangesLearn(t *testing.T) {
 		t.Errorf("replicas that tell no newer layout: learnt %d times, %v", learnt, err)
 	}
 	learnt = 0
-	if err := c.model.Isolate("c"); err != nil {
+	if err := c.Model.Isolate("c"); err != nil {
 		t.Fatal(err)
 	}
-	start := c.s.Now()
-	if err := ask(); !errors.Is(err, migration.ErrOldLayout) || c.s.Now()-start > replica.ReadTimeout/2 {
-		t.Errorf("two of three refuse: %v after %v", err, c.s.Now()-start)
+	start := c.Sched.Now()
+	if err := ask(); !errors.Is(err, migration.ErrOldLayout) || c.Sched.Now()-start > replica.ReadTimeout/2 {
+		t.Errorf("two of three refuse: %v after %v", err, c.Sched.Now()-start)
 	}
 	none := errors.New("no layout")
 	c.views = func(layout.Prefix) (migration.View, error) { return migration.View{}, none }

@@ -82,7 +82,7 @@ var commands = []struct {
 	{"_ writes _", func(s *story, a []string) { s.write(s.node(a[0]), a[1]) }},
 	{"_ writes _ in the background", func(s *story, a []string) {
 		n := s.node(a[0])
-		n.env.Go("writer", func() { s.say("%s: %s", a[1], s.send(n, a[1])) })
+		n.Env.Go("writer", func() { s.say("%s: %s", a[1], s.send(n, a[1])) })
 	}},
 	{"_ deletes", func(s *story, a []string) { s.write(s.node(a[0]), tombstone) }},
 	{"the clock of the next writer is wrong by _", func(s *story, a []string) { s.ahead = s.duration(a[0]) }},
@@ -104,7 +104,7 @@ var commands = []struct {
 	{"_ syncs with _", func(s *story, a []string) { s.compare(s.node(a[0]), s.node(a[1])) }},
 	{"_ syncs with _ in the background", func(s *story, a []string) {
 		from, with := s.node(a[0]), s.node(a[1])
-		from.env.Go("sync", func() { s.failed(from.sync(from.env.Background(), with)) })
+		from.Env.Go("sync", func() { s.failed(from.sync(from.Env.Background(), with)) })
 	}},
 	{"_ loses its store", func(s *story, a []string) { s.empty(s.node(a[0])) }},
 	{"_ is rolled back to _", func(s *story, a []string) {
@@ -117,7 +117,7 @@ var commands = []struct {
 	}},
 	{"the row of _ is corrupted", func(s *story, a []string) {
 		s.repairRows()
-		s.node(a[0]).rot(s.t, keyOf(s.nodes[0].cells, "k"))
+		s.node(a[0]).rot(s.T, keyOf(s.nodes[0].cells, "k"))
 	}},
 	{"_ drops its row", func(s *story, a []string) {
 		cells := s.nodes[0].cells
@@ -130,10 +130,10 @@ var commands = []struct {
 	// A layout change: a alone has a replica at first, and other nodes have them later.
 	{"the layout changes from a to _", func(s *story, a []string) { s.changeLayout(a[0]) }},
 	{"_ reads with the old layout", func(s *story, a []string) {
-		view := s.view
-		s.view = migration.View{Layout: 1, Live: view.Live[:1]}
+		view := s.View
+		s.View = migration.View{Layout: 1, Live: view.Live[:1]}
 		s.read(s.node(a[0]))
-		s.view = view
+		s.View = view
 	}},
 	{"the old layout is retired", func(s *story, _ []string) { s.retireLayout() }},
 
@@ -145,13 +145,13 @@ var commands = []struct {
 	{"gc ends at _", func(s *story, a []string) { s.endRound(s.node(a[0])) }},
 
 	// Time and the network.
-	{"_ pass", func(s *story, a []string) { s.run(s.duration(a[0])) }},
-	{"_ is cut off", func(s *story, a []string) { s.failed(s.model.Isolate(a[0])) }},
-	{"_ cannot send to _", func(s *story, a []string) { s.failed(s.model.CutOneWay(a[0], a[1])) }},
+	{"_ pass", func(s *story, a []string) { s.Run(s.duration(a[0])) }},
+	{"_ is cut off", func(s *story, a []string) { s.failed(s.Model.Isolate(a[0])) }},
+	{"_ cannot send to _", func(s *story, a []string) { s.failed(s.Model.CutOneWay(a[0], a[1])) }},
 	{"_ needs _ to reach _", func(s *story, a []string) {
-		s.failed(s.model.Degrade(a[0], a[2], netsim.Extra{Delay: s.duration(a[1])}))
+		s.failed(s.Model.Degrade(a[0], a[2], netsim.Extra{Delay: s.duration(a[1])}))
 	}},
-	{"the network heals", func(s *story, _ []string) { s.model.Clear() }},
+	{"the network heals", func(s *story, _ []string) { s.Model.Clear() }},
 }
 
 // execute runs a command and returns its output.
@@ -169,7 +169,7 @@ func (s *story) execute(words []string) string {
 			return s.out
 		}
 	}
-	s.t.Fatalf("unknown command %q", words)
+	s.T.Fatalf("unknown command %q", words)
 	return ""
 }
 
@@ -182,8 +182,8 @@ func (s *story) failed(err error) {
 	}
 	why := "failed"
 	for _, n := range s.nodes {
-		if strings.Contains(err.Error(), n.env.Self().Short()) {
-			why += " because of " + n.name[:1]
+		if strings.Contains(err.Error(), n.Env.Self().Short()) {
+			why += " because of " + n.Name[:1]
 		}
 	}
 	s.say("%s", why)
@@ -192,7 +192,7 @@ func (s *story) failed(err error) {
 func (s *story) node(name string) *testNode {
 	i := strings.Index("abc", name)
 	if i < 0 {
-		s.t.Fatalf("no node %q", name)
+		s.T.Fatalf("no node %q", name)
 	}
 	return s.nodes[i]
 }
@@ -200,7 +200,7 @@ func (s *story) node(name string) *testNode {
 func (s *story) duration(text string) time.Duration {
 	d, err := time.ParseDuration(text)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	return d
 }
@@ -230,7 +230,7 @@ func (s *story) send(n *testNode, value string) string {
 		row, err := n.cells.Row([]byte("k"), s.cell(value, at))
 		return []replica.Row{row}, err
 	}}
-	ctx := WithConsistency(n.env.Background(), s.level)
+	ctx := WithConsistency(n.Env.Background(), s.level)
 	_, err := n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK, Items: []Item{item}})
 	if errors.Is(err, quorum.ErrUnknown) {
 		return "outcome unknown"
@@ -244,7 +244,7 @@ func (s *story) read(n *testNode) {
 	s.do(n, func(ctx context.Context) {
 		id, err := n.get(WithConsistency(ctx, s.level))
 		if err != nil {
-			s.t.Error(err)
+			s.T.Error(err)
 		}
 		s.say("%s", valueOf(id%wiped)) // a client does not see tombstones
 	})
@@ -268,7 +268,7 @@ func (s *story) endRound(at ...*testNode) {
 	group := s.group()
 	group.Set.Nodes = nil
 	for _, n := range at {
-		group.Set.Nodes = append(group.Set.Nodes, n.env.Self())
+		group.Set.Nodes = append(group.Set.Nodes, n.Env.Self())
 	}
 	s.do(s.nodes[0], func(ctx context.Context) {
 		s.failed(s.nodes[0].tables.collector.Raise(ctx, group, s.round, s.upTo))

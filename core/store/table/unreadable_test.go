@@ -13,7 +13,7 @@ import (
 )
 
 // rot flips a bit of a node's stored row.
-func (n *testNode) rot(t *testing.T, key []byte) {
+func (n *testNode) rot(t testing.TB, key []byte) {
 	t.Helper()
 	draws := 0
 	if !n.image.FlipBitFrom(key, func() uint64 { draws++; return uint64(draws-1) * 77 }) {
@@ -30,7 +30,7 @@ func (c *testCluster) repairRows() {
 
 // fetch reads a voted row at a quorum.
 func (c *testCluster) fetch(n *testNode, sort string) (v mark, ok bool, err error) {
-	c.t.Helper()
+	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
 		var f *Fetched
 		if f, err = n.tables.Fetch(ctx, "row", markPK, []byte(sort), "a row"); err == nil {
@@ -56,7 +56,7 @@ func TestStoryUnreadableRow(t *testing.T) {
 				c.have(n, n.marks, markPK, marks{"k": {Stamp: 5}})
 			}
 			a.rot(t, keyOf(a.marks, "k"))
-			if err := c.model.Isolate("b"); err != nil {
+			if err := c.Model.Isolate("b"); err != nil {
 				t.Fatal(err)
 			}
 			_, ok, err := c.fetch(late, "k")
@@ -69,21 +69,21 @@ func TestStoryUnreadableRow(t *testing.T) {
 			if !errors.Is(err, replica.ErrUnreadable) || !errors.Is(err, quorum.ErrUnavailable) {
 				t.Errorf("seed %d: %v", seed, err)
 			}
-			c.do(a, func(ctx context.Context) { a.env.Sleep(ctx, time.Minute) })
-			if s := a.jobs.Find(repair.RowRepairJob).State(); s.Done != 0 || s.Total != 1 || s.Error == "" {
+			c.do(a, func(ctx context.Context) { a.Env.Sleep(ctx, time.Minute) })
+			if s := a.Jobs.Find(repair.RowRepairJob).State(); s.Done != 0 || s.Total != 1 || s.Error == "" {
 				t.Errorf("seed %d: repaired from too few: %+v", seed, s)
 			}
-			if err := c.model.Rejoin("b"); err != nil {
+			if err := c.Model.Rejoin("b"); err != nil {
 				t.Fatal(err)
 			}
-			c.do(a, func(ctx context.Context) { a.env.Sleep(ctx, 2*time.Minute) })
-			if err := c.model.Isolate("b"); err != nil {
+			c.do(a, func(ctx context.Context) { a.Env.Sleep(ctx, 2*time.Minute) })
+			if err := c.Model.Isolate("b"); err != nil {
 				t.Fatal(err)
 			}
 			if v, ok, err := c.fetch(late, "k"); !ok || v.Stamp != 5 {
 				t.Errorf("seed %d: after the repair: %+v, %v, %v", seed, v, ok, err)
 			}
-			if s := a.jobs.Find(repair.RowRepairJob).State(); s.Done != 1 || s.Error != "" {
+			if s := a.Jobs.Find(repair.RowRepairJob).State(); s.Done != 1 || s.Error != "" {
 				t.Errorf("seed %d: job %+v", seed, s)
 			}
 		}

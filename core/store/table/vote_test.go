@@ -30,7 +30,7 @@ func (n *testNode) voted(w Write, stamps *[]hlc.Stamp) Write {
 }
 
 func far(w *testCluster, d time.Duration) mark {
-	at := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Add(w.s.Now() + d)
+	at := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Add(w.Sched.Now() + d)
 	return mark{Stamp: uint64(hlc.At(at))}
 }
 
@@ -81,7 +81,7 @@ func TestWriteErrors(t *testing.T) {
 	write := func(limit time.Duration, sort string) (err error) {
 		var stamps []hlc.Stamp
 		c.do(n, func(ctx context.Context) {
-			ctx, cancel := n.env.WithTimeout(ctx, limit)
+			ctx, cancel := n.Env.WithTimeout(ctx, limit)
 			defer cancel()
 			_, err = n.tables.WriteOne(ctx, n.voted(put(sort), &stamps))
 		})
@@ -94,7 +94,7 @@ func TestWriteErrors(t *testing.T) {
 		t.Errorf("refused: %v", err)
 	}
 	for _, zone := range []string{"b", "c"} {
-		if err := c.model.Isolate(zone); err != nil {
+		if err := c.Model.Isolate(zone); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -104,7 +104,7 @@ func TestWriteErrors(t *testing.T) {
 		t.Errorf("two silent: %v", err)
 	}
 	c.do(n, func(ctx context.Context) {
-		ctx, cancel := n.env.WithTimeout(ctx, time.Second)
+		ctx, cancel := n.Env.WithTimeout(ctx, time.Second)
 		defer cancel()
 		if _, err = n.tables.Fetch(ctx, "row", markPK, []byte("k"), "mark k"); err == nil {
 			t.Error("read by one of three")
@@ -120,9 +120,9 @@ func TestLateAnswers(t *testing.T) {
 	c := newTestCluster(t, 5, false)
 	n := c.nodes[0]
 	c.do(n, func(context.Context) {
-		tally := quorum.NewTally(c.view, true)
+		tally := quorum.NewTally(c.View, true)
 		for _, other := range c.nodes {
-			tally.Add(other.env.Self(), quorum.Answer{Vote: quorum.Newest})
+			tally.Add(other.Env.Self(), quorum.Answer{Vote: quorum.Newest})
 		}
 		err := n.tables.writeError(attempt{Write: put("k")}, tally)
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, quorum.ErrUnknown) {

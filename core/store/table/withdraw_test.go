@@ -26,15 +26,15 @@ func TestRefusalIsFinal(t *testing.T) {
 		mine.Rows = []replica.Row{row}
 		accept := func(n *testNode) {
 			ask := &replica.Ask{Phase: replica.Accept, Row: lockRow, Ballot: stamp(), Proposal: mine}
-			n.env.Go("accept", func() {
-				if _, err := n.tables.handleDecide(n.env.Background(), n.env.Self(), ask); err != nil {
+			n.Env.Go("accept", func() {
+				if _, err := n.tables.handleDecide(n.Env.Background(), n.Env.Self(), ask); err != nil {
 					t.Error(err)
 				}
 			})
 		}
 		accept(far)
-		c.run(time.Second)
-		if err := c.model.Cut(b.name, far.name); err != nil {
+		c.Run(time.Second)
+		if err := c.Model.Cut(b.Name, far.Name); err != nil {
 			t.Fatal(err)
 		}
 		var result error
@@ -42,18 +42,18 @@ func TestRefusalIsFinal(t *testing.T) {
 			write := &contest{decider: decider{Tables: b.tables, row: lockRow}, mine: mine, slow: true}
 			write.Judge = func(*Fetched) error {
 				if finisher == "after the refusal" {
-					_ = c.model.Isolate(b.name)
+					_ = c.Model.Isolate(b.Name)
 					return errHeld
 				}
 				accept(a)
 				accept(far)
-				return errors.Join(errHeld, b.env.Sleep(ctx, time.Second))
+				return errors.Join(errHeld, b.Env.Sleep(ctx, time.Second))
 			}
 			_, result = write.attempt(ctx)
 		})
 		if errors.Is(result, errHeld) {
 			t.Errorf("the write is refused, but another node can decide it %s", finisher)
 		}
-		c.s.Stop()
+		c.Sched.Stop()
 	}
 }

@@ -44,10 +44,10 @@ func TestRefusedItems(t *testing.T) {
 	})
 	for _, n := range c.nodes {
 		if got := c.local(n, n.marks, markPK).keys(); !slices.Equal(got, []string{"a", "b"}) {
-			t.Errorf("%s has %q", n.name, got)
+			t.Errorf("%s has %q", n.Name, got)
 		}
 		if got := c.local(n, n.lists, markPK).keys(); !slices.Equal(got, []string{"with a", "with b"}) {
-			t.Errorf("%s has %q", n.name, got)
+			t.Errorf("%s has %q", n.Name, got)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func TestWriteExceedsNewerStamp(t *testing.T) {
 	c.warm()
 	ahead := uint64(0)
 	c.do(c.nodes[0], func(context.Context) {
-		ahead = uint64(hlc.At(c.nodes[0].env.Wall()).Add(hlc.SkewMax / 2))
+		ahead = uint64(hlc.At(c.nodes[0].Env.Wall()).Add(hlc.SkewMax / 2))
 	})
 	for _, n := range c.nodes[:2] {
 		c.have(n, n.marks, markPK, marks{"k": {Stamp: ahead}})
@@ -104,12 +104,12 @@ func TestFetchRepairs(t *testing.T) {
 	if trips != 1 {
 		t.Errorf("%d round trips", trips)
 	}
-	if err := c.s.Run(stragglerTime); err != nil {
+	if err := c.Sched.Run(stragglerTime); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.nodes {
 		if m := c.local(n, n.marks, markPK)["k"]; m.Stamp != 7 || !m.Dead {
-			t.Errorf("%s has %+v", n.name, m)
+			t.Errorf("%s has %+v", n.Name, m)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func TestBatchesOfManyParts(t *testing.T) {
 	tab := replica.Register(registry, def)
 	store := memkv.Open(env, memkv.NewImage(), memkv.Options{})
 	rows := replica.NewStore(replica.StoreConfig{Env: env, KV: store, Registry: registry})
-	r := &Repairer{env: env, rows: rows, store: store, topology: topologyOf{&cluster{}}}
+	r := &Repairer{env: env, rows: rows, store: store, topology: newCluster(t, 0).nodes[0].topology}
 	env.Go("test", func() {
 		err := rows.Change(context.Background(), func(rows func([]byte) *replica.Tx) (err error) {
 			tx := rows(markPK)
@@ -103,7 +103,7 @@ func TestBatchesAreAdmitted(t *testing.T) {
 		{first, migration.Source{Fenced: 1, Synced: 2}, migration.ErrSyncing},
 	} {
 		c.guard(n, tt.guard)
-		c.do(n, func(context.Context) {
+		n.Do(func(context.Context) {
 			if _, err := n.readBatches(nil, 0, tt.source); !errors.Is(err, tt.want) {
 				t.Errorf("%+v at %+v: %v, want %v", tt.source, tt.guard, err, tt.want)
 			}
@@ -115,7 +115,7 @@ func TestBatchesAreAdmitted(t *testing.T) {
 func TestMalformedRequests(t *testing.T) {
 	c := newCluster(t, 5)
 	n := c.nodes[0]
-	c.do(n, func(ctx context.Context) {
+	n.Do(func(ctx context.Context) {
 		for _, req := range []*compareRequest{
 			{Asks: make([]rangeAsk, asksMax+1)}, {Asks: []rangeAsk{{}}},
 			{Asks: []rangeAsk{{Range: rowkey.Range{Lo: []byte{rowkey.First, 2}, Hi: []byte{rowkey.First}}}}},

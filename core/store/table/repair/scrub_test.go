@@ -17,14 +17,14 @@ func TestScrubFindsWhatNobodyReads(t *testing.T) {
 		for _, k := range bad {
 			a.rot(t, k)
 		}
-		c.do(a, func(ctx context.Context) {
-			a.env.Sleep(ctx, time.Minute)
+		a.Do(func(ctx context.Context) {
+			a.Env.Sleep(ctx, time.Minute)
 			if n := len(a.unreadable.rows); n != 0 {
 				t.Errorf("seed %d: %d rows to be repaired before any scrub", seed, n)
 			}
 			a.StartScrub()
-			a.env.Sleep(ctx, 2*repairDelay)
-			s := a.jobs.Find(ScrubJob).State()
+			a.Env.Sleep(ctx, 2*repairDelay)
+			s := a.Jobs.Find(ScrubJob).State()
 			if s.Done != prefixes || s.Total != prefixes || s.Bytes == 0 {
 				t.Errorf("seed %d: job %+v", seed, s)
 			}
@@ -32,7 +32,7 @@ func TestScrubFindsWhatNobodyReads(t *testing.T) {
 		if got := c.local(a, a.voted, markPK); len(got) != len(rows) {
 			t.Errorf("seed %d: %d rows after the scrub, want %d", seed, len(got), len(rows))
 		}
-		if done := a.jobs.Find(RowRepairJob).State().Done; done != int64(len(bad)) {
+		if done := a.Jobs.Find(RowRepairJob).State().Done; done != int64(len(bad)) {
 			t.Errorf("seed %d: %d rows were repaired, want %d", seed, done, len(bad))
 		}
 	}
@@ -42,8 +42,8 @@ func TestScrubFindsWhatNobodyReads(t *testing.T) {
 func TestScrubPasses(t *testing.T) {
 	c := newCluster(t, 1)
 	a := c.nodes[0]
-	c.do(a, func(ctx context.Context) {
-		s := newScrub(a.Repairer, job.NewRegistry(a.env))
+	a.Do(func(ctx context.Context) {
+		s := newScrub(a.Repairer, job.NewRegistry(a.Env))
 		step := func() time.Duration {
 			rest, err := s.step(ctx)
 			if err != nil {
@@ -55,9 +55,9 @@ func TestScrubPasses(t *testing.T) {
 		if rest := step(); rest != scrubLook || s.shown {
 			t.Errorf("rest %v after the first start, want %v", rest, scrubLook)
 		}
-		s.save(ctx, scrubState{Began: a.env.Wall().Add(-scrubEvery).UnixMilli()}) // the last one is long ago
+		s.save(ctx, scrubState{Began: a.Env.Wall().Add(-scrubEvery).UnixMilli()}) // the last one is long ago
 		step()
-		s = newScrub(a.Repairer, job.NewRegistry(a.env)) // another life
+		s = newScrub(a.Repairer, job.NewRegistry(a.Env)) // another life
 		for step() == 0 {
 		}
 		if state := s.job.State(); state.Done != prefixes {
@@ -75,11 +75,11 @@ func TestScrubResumes(t *testing.T) {
 	c, _ := filled(t, 1, 3000)
 	a := c.nodes[0]
 	a.rot(t, "1500")
-	c.do(a, func(ctx context.Context) {
+	a.Do(func(ctx context.Context) {
 		var s *scrub
 		restart := func() {
 			a.unreadable.rows = nil
-			s = newScrub(a.Repairer, job.NewRegistry(a.env))
+			s = newScrub(a.Repairer, job.NewRegistry(a.Env))
 		}
 		pass := func() (found int) {
 			for rest := time.Duration(0); rest == 0; {
@@ -99,7 +99,7 @@ func TestScrubResumes(t *testing.T) {
 			restart()
 		}
 		pass()
-		a.env.Sleep(ctx, 2*repairDelay)
+		a.Env.Sleep(ctx, 2*repairDelay)
 		pass()
 		restart()
 		if n := pass(); n != 0 {

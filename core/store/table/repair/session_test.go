@@ -111,7 +111,7 @@ func TestSyncedRowsGetTheirVotes(t *testing.T) {
 	c.have(b, b.voted, markPK, marks{"old": {Stamp: 60}})
 	c.mustSync(b, a)
 	vote := func(sort string, stamp uint64) (v quorum.Vote) {
-		c.do(b, func(ctx context.Context) {
+		b.Do(func(ctx context.Context) {
 			row, err := b.voted.Row([]byte(sort), mark{Stamp: stamp})
 			if err != nil {
 				t.Error(err)

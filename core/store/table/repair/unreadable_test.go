@@ -36,7 +36,7 @@ func filled(t *testing.T, seed uint64, n int) (c *cluster, rows marks) {
 	}
 	for _, n := range c.nodes {
 		c.have(n, n.voted, markPK, rows)
-		c.do(n, func(context.Context) { n.StartRowRepair() })
+		n.Do(func(context.Context) { n.StartRowRepair() })
 	}
 	return c, rows
 }
@@ -53,7 +53,7 @@ func TestRowRepair(t *testing.T) {
 		for _, k := range bad {
 			a.rot(t, k)
 		}
-		c.do(a, func(ctx context.Context) {
+		a.Do(func(ctx context.Context) {
 			err := a.rows.Change(ctx, func(rows func([]byte) *replica.Tx) error {
 				return a.voted.Merge(rows(markPK), []byte("0000"), mark{Stamp: 9})
 			})
@@ -65,7 +65,7 @@ func TestRowRepair(t *testing.T) {
 					t.Errorf("seed %d: read row %s: %v", seed, k, err)
 				}
 			}
-			a.env.Sleep(ctx, time.Minute)
+			a.Env.Sleep(ctx, time.Minute)
 		})
 		rows["0700"] = mark{Stamp: 7}
 		got := c.local(a, a.voted, markPK)
@@ -78,7 +78,7 @@ func TestRowRepair(t *testing.T) {
 			}
 		}
 		c.checkDigests(a)
-		if s := a.jobs.Find(RowRepairJob).State(); s.Done != int64(len(bad)) || s.Error != "" {
+		if s := a.Jobs.Find(RowRepairJob).State(); s.Done != int64(len(bad)) || s.Error != "" {
 			t.Errorf("seed %d: job %+v", seed, s)
 		}
 	}
@@ -91,23 +91,23 @@ func TestRowRepairAfterOutage(t *testing.T) {
 	a := c.nodes[0]
 	wait := func(d time.Duration, k string, want error) {
 		t.Helper()
-		c.do(a, func(ctx context.Context) {
-			a.env.Sleep(ctx, d)
+		a.Do(func(ctx context.Context) {
+			a.Env.Sleep(ctx, d)
 			if err := a.read(k); !errors.Is(err, want) {
 				t.Errorf("row %s: %v, want %v", k, err, want)
 			}
 		})
 	}
-	if err := c.model.Isolate("a1"); err != nil {
+	if err := c.Model.Isolate("a1"); err != nil {
 		t.Fatal(err)
 	}
 	a.rot(t, "0000")
 	wait(0, "0000", replica.ErrUnreadable)
-	failed := func() bool { return a.jobs.Find(RowRepairJob).State().Error != "" }
-	if err := c.s.RunUntil(time.Minute, failed); err != nil {
+	failed := func() bool { return a.Jobs.Find(RowRepairJob).State().Error != "" }
+	if err := c.Sched.RunUntil(time.Minute, failed); err != nil {
 		t.Fatal(err)
 	}
-	c.model.Clear()
+	c.Model.Clear()
 	a.rot(t, "0001")
 	wait(0, "0001", replica.ErrUnreadable)
 	wait(repairDelay+time.Second, "0001", nil)

@@ -1,0 +1,195 @@
+// Package testcluster connects simulated hosts for the tests of a single storage package. It provides the
+// scheduler, the network, RPC endpoints and a static layout in which every host replicates everything. The
+// test adds the stores that it needs. Tests of whole nodes use package world instead.
+package testcluster
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/layout"
+	"granary/core/lib/hlc"
+	"granary/core/lib/job"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/netsim"
+	simnet "granary/sim/net"
+	"granary/sim/sched"
+)
+
+// Cluster is a set of simulated hosts. Its methods and those of its hosts fail the test on any error.
+type Cluster struct {
+	T     testing.TB
+	Sched *sched.Sched
+	Model *netsim.Model
+	Hosts []*Host
+	// View is the layout of every partition. Tests may replace it.
+	View migration.View
+
+	net       *simnet.Net
+	roundTrip time.Duration
+}
+
+// Flat returns a topology of n zones with one host each, and a fixed round-trip time between them.
+func Flat(n int, roundTrip time.Duration) netsim.Topology {
+	return netsim.Regular("flat", n, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{})
+}
+
+// Seeded returns scheduler options in which the seed also selects how tasks are interleaved.
+func Seeded(seed uint64, mutants ...string) sched.Options {
+	return sched.Options{Seed: seed, Shuffle: seed%2 == 1, YieldPerMille: int(seed%3) * 30, Mutants: mutants}
+}
+
+// New returns a cluster with one host for each node of topo. The hosts are not booted yet. Requests are hedged
+// after three times roundTrip.
+func New(t testing.TB, topo netsim.Topology, roundTrip time.Duration, so sched.Options, no simnet.Options) *Cluster {
+	t.Helper()
+	c := &Cluster{T: t, Sched: sched.New(so), roundTrip: roundTrip}
+	t.Cleanup(c.Sched.Stop)
+	var err error
+	c.Model, err = netsim.NewModel(topo)
+	c.check(err)
+	c.net, err = simnet.New(c.Sched, c.Model, no)
+	c.check(err)
+	for _, spec := range topo.Nodes {
+		h := &Host{Name: spec.Name, cluster: c}
+		copy(h.identity.Seed[:], h.Name)
+		h.ID = simnet.PeerOf(h.identity)
+		c.Hosts = append(c.Hosts, h)
+	}
+	c.View = migration.View{Layout: 1, Live: []layout.Set{layout.Majority(1, c.hostIDs())}}
+	return c
+}
+
+// Run advances virtual time by d.
+func (c *Cluster) Run(d time.Duration) {
+	c.T.Helper()
+	c.check(c.Sched.Run(d))
+}
+
+func (c *Cluster) check(err error) {
+	c.T.Helper()
+	if err != nil {
+		c.T.Fatal(err)
+	}
+}
+
+func (c *Cluster) hostIDs() (ids []rt.NodeID) {
+	for _, h := range c.Hosts {
+		ids = append(ids, h.ID)
+	}
+	return ids
+}
+
+// Host is one simulated machine.
+type Host struct {
+	Name string
+	ID   rt.NodeID
+
+	// Boot replaces these fields.
+	Env      *sched.Env
+	Clock    *hlc.Clock
+	Endpoint *rpc.Endpoint
+	Group    *rt.Group
+	Quorum   *quorum.Engine
+	Jobs     *job.Registry
+
+	cluster  *Cluster
+	identity rpc.Identity
+	addr     string
+}
+
+// Boot starts a new process on the host and runs start in it. start must register the test's RPC handlers and
+// then start the Endpoint.
+func (h *Host) Boot(start func()) {
+	c := h.cluster
+	c.T.Helper()
+	h.Env = c.Sched.NewEnv(h.ID, h.Name)
+	tr, err := c.net.NewTransport(h.Env, h.Name, h.identity)
+	c.check(err)
+	h.addr = tr.Addr()
+	tr.Admit(func(rt.NodeID) bool { return true })
+	h.runTask("boot", func(ctx context.Context) {
+		h.Clock = hlc.New(h.Env, 0, func(context.Context, hlc.Stamp) error { return nil })
+		config := rpc.DefaultConfig()
+		config.Clock = h.Clock
+		h.Endpoint = rpc.New(h.Env, tr, config)
+		h.Endpoint.SetHooks(rpc.Hooks{Route: h.Route})
+		h.Group = rt.NewGroup(h.Env, ctx)
+		h.Quorum, h.Jobs = quorum.New(h.Env, h.Group), job.NewRegistry(h.Env)
+		start()
+	})
+}
+
+// Route returns the address of a peer, for rpc.Hooks.
+func (h *Host) Route(id rt.NodeID) (rpc.Route, bool) {
+	for _, peer := range h.cluster.Hosts {
+		if peer.ID == id {
+			return rpc.Route{Addr: peer.addr}, true
+		}
+	}
+	return rpc.Route{}, false
+}
+
+// Do runs f as a task of the host and advances virtual time until it returns.
+func (h *Host) Do(f func(context.Context)) {
+	h.cluster.T.Helper()
+	h.runTask("test", f)
+}
+
+func (h *Host) runTask(name string, f func(context.Context)) {
+	h.cluster.T.Helper()
+	done := false
+	h.Env.Go(name, func() { f(h.Env.Background()); done = true })
+	h.cluster.check(h.cluster.Sched.RunUntil(time.Hour, func() bool { return done }))
+}
+
+// Crash kills the host's process and then calls cutPower, which should drop the unsynced writes of its disks.
+func (h *Host) Crash(cutPower func()) {
+	h.cluster.T.Helper()
+	done := false
+	h.cluster.Sched.After(0, func() { h.Env.Kill(); cutPower(); done = true })
+	h.cluster.check(h.cluster.Sched.RunUntil(time.Minute, func() bool { return done }))
+}
+
+// Topology is a host's view of the cluster. It implements the Topology interfaces of packages table, repair
+// and block; a test embeds it to override single methods.
+type Topology struct{ *Host }
+
+// View returns the cluster's View.
+func (t Topology) View(layout.Prefix) (migration.View, error) { return t.cluster.View, nil }
+
+// GlobalView returns the cluster's View.
+func (t Topology) GlobalView() (migration.View, error) { return t.cluster.View, nil }
+
+// EachView calls f once, for all partitions.
+func (t Topology) EachView(f func(first, last layout.Prefix, v migration.View)) {
+	f(0, 0xffff, t.cluster.View)
+}
+
+// HedgeDelay returns three round-trip times.
+func (t Topology) HedgeDelay([]rt.NodeID) time.Duration { return 3 * t.cluster.roundTrip }
+
+// Learn has no effect, since all hosts share one view.
+func (t Topology) Learn(context.Context, rt.NodeID) error { return nil }
+
+// Holders returns all hosts.
+func (t Topology) Holders() []rt.NodeID { return t.cluster.hostIDs() }
+
+// SameZone reports whether id is this host; each host is a zone.
+func (t Topology) SameZone(id rt.NodeID) bool { return id == t.ID }
+
+// Describe returns the short form of a node ID.
+func (t Topology) Describe(id rt.NodeID) string { return id.Short() }
+
+// Nearest returns a copy of ids with this host first.
+func (t Topology) Nearest(ids []rt.NodeID) []rt.NodeID {
+	if i := slices.Index(ids, t.ID); i > 0 {
+		return slices.Concat(ids[i:i+1], ids[:i], ids[i+1:])
+	}
+	return slices.Clone(ids)
+}
