@@ -26,11 +26,11 @@ import (
 const siteWorkers = 8
 
 type sitePublishCmd struct {
-	Folder string `arg:"" help:"The folder with the pages."`
-	Bucket string `arg:"" help:"The bucket; created if it does not exist."`
-	Delete bool   `help:"Delete objects that the folder does not have."`
-	Index  string `placeholder:"NAME" help:"Index page of each folder (index.html)."`
-	Error  string `placeholder:"KEY" help:"Error page (404.html or error.html, if the folder has one)."`
+	Folder string `arg:"" name:"directory" help:"Directory that contains the website."`
+	Bucket string `arg:"" help:"Bucket name. The bucket is created if it does not exist."`
+	Delete bool   `help:"Delete objects that have no matching local file."`
+	Index  string `placeholder:"NAME" help:"Index document of each directory (default: index.html)."`
+	Error  string `placeholder:"KEY" help:"Error document (default: 404.html or error.html, if present)."`
 }
 
 // published counts the changes of a publication, as --json prints them.
@@ -58,7 +58,7 @@ func (c sitePublishCmd) Run(a *app) error {
 	return a.print(p.done, func() {
 		a.printf("%d uploaded, %d unchanged, %d deleted\n", p.done.Uploaded, p.done.Unchanged, p.done.Deleted)
 		if p.done.Address == "" {
-			a.printf("No web sites are served there: set web.listen.\n")
+			a.printf("Static website hosting is not enabled on the server: set web.listen.\n")
 			return
 		}
 		a.printf("%s\n", p.done.Address)
@@ -88,10 +88,10 @@ func siteFiles(folder string) (keys []string, err error) {
 				return err
 			}
 			if to, err := os.Stat(name); err == nil && to.IsDir() {
-				return fmt.Errorf("%s is a link to a folder: copy what it holds to its place", name)
+				return fmt.Errorf("%s is a symbolic link to a directory: replace it with a copy of the directory", name)
 			}
 			if _, err := root.Stat(key); err != nil {
-				return fmt.Errorf("%s cannot be published (a link must be relative and stay inside %s): %w",
+				return fmt.Errorf("%s cannot be published (symbolic links must be relative and stay inside %s): %w",
 					name, folder, err)
 			}
 			keys = append(keys, filepath.ToSlash(key))
@@ -99,7 +99,7 @@ func siteFiles(folder string) (keys []string, err error) {
 		return nil
 	})
 	if err == nil && len(keys) == 0 {
-		err = fmt.Errorf("%s holds no files", folder)
+		err = fmt.Errorf("%s contains no files", folder)
 	}
 	slices.SortStableFunc(keys, func(a, b string) int { return rank(a) - rank(b) })
 	return keys, err

@@ -88,7 +88,7 @@ func TestPublish(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, text = run(t, dir, "website", "publish", "pages", "blog").exit()
-	if code != 1 || !strings.Contains(text, "pages/link is a link to a folder") {
+	if code != 1 || !strings.Contains(text, "pages/link is a symbolic link to a directory") {
 		t.Errorf("a link to a folder: exit %d: %s", code, text)
 	}
 }
