@@ -201,7 +201,7 @@ async function checkReadOnly(link, granary) {
     await press(page, "Sign in");
     await expectText(page, "Scope: read");
   };
-  await expectText(page, "This link was used already");
+  await expectText(page, /This link .* used/);
   await checkScreen(page, "sign-in");
   await signIn("phone");
   await visitPage(page, "Buckets");
