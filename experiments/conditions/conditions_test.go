@@ -52,6 +52,19 @@ func TestHeldTwice(t *testing.T) {
 	}
 }
 
+// TestContendedLockMakesProgress checks that clients polling a taken lock do not keep its holder from releasing
+// it. Each refused attempt reads the row, and may try to complete the holder's pending write.
+func TestContendedLockMakesProgress(t *testing.T) {
+	r := &run{plan: plan{system: granary, seed: 1, clients: 32, shared: true, lost: intact,
+		window: time.Second}}
+	if err := r.measure(); err != nil {
+		t.Fatalf("%.200s", err)
+	}
+	if len(r.taken) < r.clients {
+		t.Errorf("%d of %d clients got the lock", len(r.taken), r.clients)
+	}
+}
+
 // TestVerdict compares the README's verdict with the data.
 func TestVerdict(t *testing.T) {
 	free := table(t, "data.csv", 4, 5)

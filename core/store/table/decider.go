@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
@@ -197,29 +198,45 @@ func (d *decider) finish(ctx context.Context, view migration.View, b replica.Bal
 	return true, f.joinDecided(d.row, found, b)
 }
 
-// settle returns the state of the row after nothing is open any more.
+// settle runs one Paxos round that completes or rules out any pending conditional write of the row, and returns
+// the resulting state.
 //
-// Errors: *quorum.Error; ctx's.
+// Errors: errPassed if the caller should try again; *quorum.Error; context errors.
 func (d *decider) settle(ctx context.Context) (*Fetched, error) {
-	for {
-		view, err := d.view()
-		if err != nil {
-			return nil, err
+	view, err := d.view()
+	if err != nil {
+		return nil, err
+	}
+	b, err := d.ballot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f, _, err := d.current(ctx, view, b)
+	if err == nil {
+		f.decided = true
+		d.close(view, b, f).Detach(0)
+	} else if d.replanned(view) {
+		err = errPassed
+	}
+	return f, err
+}
+
+// recoveryBackoff is the mean delay before a preempted read or recovery tries again. It grows well beyond
+// conflictBackoff: any number of readers can find the same pending write, and their ballots preempt each other
+// until one of them is left alone for two round trips.
+var recoveryBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 2 * time.Second}
+
+// retryPreempted repeats attempt, with exponential backoff, for as long as a competing ballot preempts it.
+func (d *decider) retryPreempted(ctx context.Context,
+	attempt func(context.Context) (*Fetched, error)) (*Fetched, error) {
+	for delay := recoveryBackoff.Min; ; delay = recoveryBackoff.Next(delay) {
+		began := d.env.Now()
+		f, err := attempt(ctx)
+		if !errors.Is(err, errPassed) {
+			return f, err
 		}
-		b, err := d.ballot(ctx)
-		if err != nil {
-			return nil, err
-		}
-		f, _, err := d.current(ctx, view, b)
-		if err == nil {
-			f.decided = true
-			d.close(view, b, f).Detach(0)
-			return f, nil
-		}
-		if !errors.Is(err, errPassed) && !d.replanned(view) {
-			return nil, err
-		}
-		if err := d.env.Sleep(ctx, rt.Jitter(d.env.Rand("table/conditional"), conflictBackoff.Min)); err != nil {
+		delay = min(max(delay, d.env.Now()-began), recoveryBackoff.Max) // the competitor needs about as long
+		if err := d.env.Sleep(ctx, rt.Jitter(d.env.Rand("table/conditional"), delay)); err != nil {
 			return nil, ownError("read", d.subject, err, false)
 		}
 	}

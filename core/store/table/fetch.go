@@ -158,13 +158,16 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 	if level != Eventual {
 		req.Table, req.Sort = row.Table, row.Sort
 	}
-	read := func() (*Fetched, error) {
+	// A preempted read starts over without a ballot, because the competitor has usually resolved the row by then.
+	d := &decider{Tables: t, row: row, subject: subject}
+	attempt := func(ctx context.Context) (*Fetched, error) {
 		f, err := t.fetch(ctx, view, level == Eventual, req, subject)
 		if err == nil && req.Table != 0 {
-			return t.resolve(ctx, f, row)
+			return t.resolve(ctx, f, d)
 		}
 		return f, err
 	}
+	read := func() (*Fetched, error) { return d.retryPreempted(ctx, attempt) }
 	f, err := read()
 	if err != nil || level != Monotonic {
 		return f, err

@@ -91,7 +91,7 @@ func (t *Tables) settleRows(ctx context.Context, rows []replica.RowQuery, done f
 			ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
 			defer cancel()
 			d := &decider{Tables: t, row: rows[i], subject: "open row"}
-			f, err := d.settle(ctx)
+			f, err := d.retryPreempted(ctx, d.settle)
 			if err == nil {
 				f.Close()
 				done()

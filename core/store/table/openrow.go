@@ -77,7 +77,8 @@ func (f *Fetched) open(row replica.RowQuery, dead replica.Head) (decided *replic
 
 // resolve makes sure that a read returns what was decided. If the replies do not tell, it asks for another
 // one, and at last has the row decided.
-func (t *Tables) resolve(ctx context.Context, f *Fetched, row replica.RowQuery) (*Fetched, error) {
+func (t *Tables) resolve(ctx context.Context, f *Fetched, d *decider) (*Fetched, error) {
+	row := d.row
 	for {
 		p, sure, err := f.open(row, replica.Head{})
 		switch {
@@ -102,7 +103,7 @@ func (t *Tables) resolve(ctx context.Context, f *Fetched, row replica.RowQuery) 
 	}
 	f.round.Close()
 	t.env.Sometimes("a read had a conditional write finished", true)
-	return (&decider{Tables: t, row: row, subject: f.subject}).settle(ctx)
+	return d.settle(ctx)
 }
 
 // hasReplyOf reports whether the reply of a node has been joined.
